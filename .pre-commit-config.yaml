@@ -16,7 +16,7 @@ repos:
         name: mypy
         entry: .venv/bin/mypy
         language: system
-        types: [python]
+        files: ^src/.*\.pyi?$
         pass_filenames: false
       - id: documentation
         name: documentation
