@@ -54,13 +54,32 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 		|| echo "There is no Playwright for this machine. Tests in a browser are skipped."
 	@touch $@
 
-faults: $(STAMP) lab    ## run the long tests: each change with each fault, and random sequences; takes hours
-	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 --ignore tests/hosts && \
-	ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 tests/hosts && \
-	$(BIN)/python lab/faults && \
-	$(BIN)/python lab/locks --runs 1000 && \
-	$(BIN)/python lab/sequences --runs 100 && \
-	$(BIN)/python lab/sequences --runs 20 --hosts
+# Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
+# moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
+FAULTS := faults-tests faults-tests-hosts faults-changes faults-locks faults-sequences faults-sequences-hosts
+SEED   ?= 1
+SHARE  ?= 1/1
+.PHONY: $(FAULTS)
+
+faults: $(FAULTS)       ## run the long tests: each change with each fault, and random sequences; takes hours
+
+faults-tests: $(STAMP) lab
+	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 --ignore tests/hosts
+
+faults-tests-hosts: $(STAMP) lab
+	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 tests/hosts
+
+faults-changes: $(STAMP) lab
+	@$(BIN)/python lab/faults --seed $(SEED) --share $(SHARE)
+
+faults-locks: $(STAMP) lab
+	@$(BIN)/python lab/locks --runs 1000
+
+faults-sequences: $(STAMP) lab
+	@$(BIN)/python lab/sequences --seed $(SEED) --runs 100
+
+faults-sequences-hosts: $(STAMP) lab
+	@$(BIN)/python lab/sequences --seed $(SEED) --runs 20 --hosts
 
 bench: $(VENV)/.bench   ## measure speeds; fails if something is slower than allowed
 	@unset PYTHONDONTWRITEBYTECODE; $(BIN)/python -m compileall -q src; missed=""; \

@@ -1,0 +1,37 @@
+# `make faults`, once a week. A hosted job may last six hours, so each part has a job of its own.
+name: Long tests
+on:
+  schedule: [{cron: "17 2 * * 6"}]
+  workflow_dispatch:
+
+permissions: {contents: read}
+concurrency: {group: long-tests}
+
+jobs:
+  faults:
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - faults-tests
+          - faults-tests-hosts
+          - faults-changes SHARE=1/3
+          - faults-changes SHARE=2/3
+          - faults-changes SHARE=3/3
+          - faults-locks
+          - faults-sequences
+          - faults-sequences-hosts
+    runs-on: ubuntu-latest
+    timeout-minutes: 355
+    steps:
+      - uses: actions/checkout@v4
+        with: {fetch-depth: 0}
+      - uses: actions/setup-python@v5
+        with: {python-version: "3.13"}
+      # Test hosts need root. Each run has other seeds; a part uses up to 100 in a row.
+      # The step ends before the job must, so that the records are also saved after a timeout.
+      - run: sudo env "PATH=$PATH" ETCDPILOT_LAB=must make ${{ matrix.part }} SEED=${{ github.run_number }}00
+        timeout-minutes: 340
+      - if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with: {name: "records-${{ strategy.job-index }}", path: build, if-no-files-found: ignore}
