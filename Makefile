@@ -81,10 +81,10 @@ faults-sequences: $(STAMP) lab
 faults-sequences-hosts: $(STAMP) lab
 	@$(BIN)/python lab/sequences --seed $(SEED) --runs 20 --hosts
 
-bench: $(VENV)/.bench   ## measure speeds; fails if something is slower than allowed
-	@unset PYTHONDONTWRITEBYTECODE; $(BIN)/python -m compileall -q src; missed=""; \
-	for each in $$(ls bench | sed -n 's/\.py$$//p' | grep -v __init__); do \
-	  echo "== $$each"; $(BIN)/python -m bench.$$each || missed="$$missed $$each"; \
+bench: $(VENV)/.bench   ## measure speeds; fails if one is over its budget. ROUNDS=1 is quicker and less exact
+	@missed=""; \
+	for each in $$(grep -l '^if __name__' bench/*.py | sed 's|bench/\(.*\)\.py|\1|'); do \
+	  echo "== $$each"; $(BIN)/python -m bench.$$each $(if $(ROUNDS),--rounds $(ROUNDS)) || missed="$$missed $$each"; \
 	done; \
 	test -z "$$missed" || { echo "over a budget, or not measured:$$missed"; exit 1; }
 

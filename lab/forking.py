@@ -4,6 +4,9 @@ all modules.
 Tests run thousands of commands, and a short one needs most of its processor time for imports.
 Everything else is as in a new process: arguments, environment, working directory, streams and exit
 code.
+
+Only a process that has called `allow` forks. All others start each command as a user does, so a
+benchmark can use the helpers of the tests and still measures the start of the program.
 """
 
 from __future__ import annotations
@@ -29,6 +32,14 @@ from select import select
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 ROOT = Path(__file__).parent.parent
 MOST = 1 << 18  # maximum size of the arguments and the environment, in bytes
+
+_allowed = False
+
+
+def allow() -> None:
+    """For programs that check results and do not measure times."""
+    global _allowed
+    _allowed = True
 
 
 def run(
@@ -56,12 +67,12 @@ def run_bytes(
     timeout: float = 110,
     inside: tuple[str, ...] = (),
 ) -> subprocess.CompletedProcess[bytes]:
-    """Like `subprocess.run`, but fast for `[sys.executable, "-m", MODULE, …]` and `[ETCDPILOT, …]`.
-    Other commands start in the usual way.
+    """Like `subprocess.run`, but after `allow` fast for `[sys.executable, "-m", MODULE, …]` and
+    `[ETCDPILOT, …]`. Other commands start in the usual way.
 
     `inside`: a command that starts the given one in another environment, such as `ip netns exec
     NAME`."""
-    if argv[:2] != [sys.executable, "-m"] and argv[0] != ETCDPILOT:
+    if not _allowed or (argv[:2] != [sys.executable, "-m"] and argv[0] != ETCDPILOT):
         return subprocess.run(
             [*inside, *argv],
             cwd=cwd,

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from lab import forking
 from tests.etcd_versions import usual_etcd
 from tests.extent import QUICK, examples
 
@@ -23,6 +24,7 @@ settings.register_profile(
 settings.load_profile("etcdpilot")
 
 os.environ["ETCDPILOT_ETCD"] = usual_etcd()
+forking.allow()
 
 # A shell starts background jobs without SIGINT, and programs that tests start would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

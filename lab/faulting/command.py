@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 from random import Random
 
+from lab import forking
 from lab.faulting import faults, table
 from lab.faulting.cells import cells
 from lab.faulting.running import PlannedRun, Run, carry_out
@@ -65,6 +66,7 @@ def command(arguments: argparse.Namespace) -> int:
         print("No runs left.")
         return 0
     into.parent.mkdir(parents=True, exist_ok=True)
+    forking.allow()
     return run_all(chosen, into, arguments.until, lines)
 
 

@@ -15,6 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from lab import forking
 from lab.etcd_binaries import etcd_folder
 from lab.laboratory import Lab
 from tests.sequences.drawing import draw
@@ -128,6 +129,7 @@ def command(arguments: argparse.Namespace) -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     # With this variable, every command would compile all modules again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    forking.allow()
     place, broken = "hosts" if arguments.hosts else "local", 0
     version, into = commit(), Path(arguments.into)
     into.parent.mkdir(parents=True, exist_ok=True)

@@ -1,0 +1,216 @@
+"""What all benchmarks share: starting programs, timing them in turns, and reporting.
+
+A ratio is always the time of etcdpilot divided by the time of the alternative, so less is better.
+Both are measured in the same run. Only pauses of writes and memory have absolute limits.
+"""
+
+from __future__ import annotations
+
+import argparse
+import compileall
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import median
+from typing import Any, TypeVar
+
+ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
+SOURCE = Path(__file__).parent.parent / "src"
+PATIENCE = 1800.0  # seconds for one command
+
+Result = TypeVar("Result")
+Words = Sequence[str | Path]
+
+
+def command_line(description: str | None, *, rounds: int) -> argparse.ArgumentParser:
+    """The options of a benchmark, to which it may add its own. Also compiles etcdpilot's modules,
+    as an installation does."""
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    compileall.compile_dir(SOURCE, quiet=1)
+    parser = argparse.ArgumentParser(
+        description=description, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--rounds", type=positive, default=rounds, help=f"default: {rounds}")
+    return parser
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
+
+
+@contextmanager
+def scratch() -> Iterator[Path]:
+    with tempfile.TemporaryDirectory(prefix="etcdpilot-bench-") as folder:
+        yield Path(folder)
+
+
+# Starting
+
+
+def plain_environment() -> dict[str, str]:
+    """That of this process, without the variables that would select a cluster."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
+
+
+def run(
+    words: Words,
+    *,
+    cwd: Path | None = None,
+    env: Mapping[str, str] | None = None,
+    stdin: bytes = b"",
+    code: int | None = 0,
+    **more: Any,
+) -> subprocess.CompletedProcess[bytes]:
+    """Run a command in a new process, as a shell does. Its exit code must be `code`, because the
+    time of a failure says nothing. None allows any exit code."""
+    done = subprocess.run(
+        [str(word) for word in words],
+        cwd=cwd,
+        env=plain_environment() if env is None else env,
+        input=stdin,
+        capture_output=True,
+        timeout=PATIENCE,
+        check=False,
+        **more,
+    )
+    if code is not None and done.returncode != code:
+        said = (done.stdout[-2000:] + done.stderr[-2000:]).decode(errors="replace")
+        raise ChildProcessError(f"{done.args} ended with {done.returncode}, not {code}:\n{said}")
+    return done
+
+
+def seconds(words: Words, **how: Any) -> float:
+    """How long `run` takes, from the start of the process to its end."""
+    return timed(lambda: run(words, **how))
+
+
+@dataclass(frozen=True)
+class Cost:
+    seconds: float
+    mebibytes: float  # the peak of the largest process: the command, or a child that it waited for
+
+
+# Linux counts the memory of the parent into the peak of a new process. So the parent must be small.
+SMALL_PARENT = """
+import os, sys, time
+began = time.perf_counter()
+_, status, usage = os.wait4(os.posix_spawnp(sys.argv[2], sys.argv[2:], os.environ), 0)
+os.write(int(sys.argv[1]), f"{time.perf_counter() - began} {usage.ru_maxrss}".encode())
+sys.exit(os.waitstatus_to_exitcode(status))
+"""
+
+
+def cost(words: Words, **how: Any) -> Cost:
+    """Like `seconds`, and also the memory."""
+    with tempfile.TemporaryFile() as figures:
+        parent = [sys.executable, "-I", "-S", "-c", SMALL_PARENT, str(figures.fileno())]
+        run([*parent, *words], pass_fds=[figures.fileno()], **how)
+        figures.seek(0)
+        took, peak = figures.read().split()
+    return Cost(float(took), int(peak) / (2**20 if sys.platform == "darwin" else 2**10))
+
+
+def wait_for(condition: Callable[[], object], what: str, pause: float = 0.05) -> None:
+    deadline = time.monotonic() + 120
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"waited two minutes for {what}")
+        time.sleep(pause)
+
+
+def until_it_succeeds(words: Words, pause: float = 0.05, **how: Any) -> None:
+    """What `until COMMAND; do sleep PAUSE; done` does in a script."""
+    wait_for(lambda: run(words, code=None, **how).returncode == 0, str(words), pause)
+
+
+# Timing
+
+
+def timed(work: Callable[[], object]) -> float:
+    began = time.perf_counter()
+    work()
+    return time.perf_counter() - began
+
+
+def in_turns(
+    rounds: int, ways: Mapping[str, Callable[[], Result]], *, warm_up: bool = False
+) -> dict[str, list[Result]]:
+    """Call each way once in each round, and collect what it returns: usually its seconds, without
+    those of its preparation.
+
+    Each round begins with another way, so that neither the order nor other work on the machine
+    favours one. `warm_up` adds a first round that fills caches and does not count."""
+    names = list(ways)
+    if warm_up:
+        for name in names:
+            ways[name]()
+    results: dict[str, list[Result]] = {name: [] for name in names}
+    for number in range(rounds):
+        first = number % len(names)
+        for name in names[first:] + names[:first]:
+            results[name].append(ways[name]())
+    return results
+
+
+# Reporting
+
+
+class Report:
+    """Prints one line for each result. A benchmark ends with `exit_code`."""
+
+    def __init__(self) -> None:
+        self.missed: list[str] = []
+
+    @property
+    def exit_code(self) -> int:
+        return 1 if self.missed else 0
+
+    def ratio(
+        self,
+        work: str,
+        ours: Sequence[float],
+        theirs: Sequence[float],
+        alternative: str,
+        budget: float | None = None,
+        *,
+        paired: bool = False,
+    ) -> None:
+        """The median of etcdpilot's seconds, divided by that of the alternative.
+
+        `paired`: the median of the ratios of the rounds. With many short rounds it varies less."""
+        if paired:
+            ratio = median(mine / other for mine, other in zip(ours, theirs, strict=True))
+        else:
+            ratio = median(ours) / median(theirs)
+        text = f"{spread(ours)} = {ratio:.3g} × {alternative}, {spread(theirs)}"
+        if budget is None:
+            self.figure(work, text)
+        else:
+            self._judge(work, f"{text}; budget {budget:.3g} ×", ratio <= budget)
+
+    def limit(self, what: str, value: float, most: float, unit: str = "") -> None:
+        """An absolute limit: for a pause of writes, for memory, or for a count."""
+        self._judge(what, f"{value:.4g} {unit}".strip() + f"; limit {most:g}", value <= most)
+
+    def figure(self, what: str, text: str) -> None:
+        """A result without a budget."""
+        print(f"     {what}: {text}", flush=True)
+
+    def _judge(self, what: str, text: str, kept: bool) -> None:
+        if not kept:
+            self.missed.append(what)
+        print(f"{'ok  ' if kept else 'OVER'} {what}: {text}", flush=True)
+
+
+def spread(times: Sequence[float]) -> str:
+    """The median, and the range of all rounds."""
+    middle = f"{median(times):.3g} s"
+    return middle if len(times) == 1 else f"{middle} ({min(times):.3g} to {max(times):.3g})"
