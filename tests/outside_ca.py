@@ -103,6 +103,24 @@ class OutsideCa:
         key.write_bytes(leaf.key_pem)
         return self.folder / f"{name}.crt"
 
+    def pair_with_unknown_extension(self, name: str, hosts: tuple[str, ...]) -> None:
+        """Like `pair`, with a critical extension for which every client refuses it."""
+        path = self.pair(name, hosts)
+        usual = x509.load_pem_x509_certificate(path.read_bytes())
+        unknown = x509.UnrecognizedExtension(x509.ObjectIdentifier("2.999.1"), b"\x05\x00")
+        builder = x509.CertificateBuilder(
+            usual.issuer,
+            usual.subject,
+            usual.public_key(),
+            usual.serial_number,
+            usual.not_valid_before_utc,
+            usual.not_valid_after_utc,
+            list(usual.extensions),
+        ).add_extension(unknown, critical=True)
+        key = self.intermediate.key
+        leaf = pem(builder.sign(key, signing_hash(key)))
+        path.write_bytes(leaf + self.intermediate.certificate_pem)
+
     def sign(
         self,
         request: Path,

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.signing import kept_key, opened, seal, signer_pair
+from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.writing import write_private
 from etcdpilot.model.certificate_steps import CreateAuthorities
 from etcdpilot.model.certificates import AuthoritySpec, CertificateSpec, KeyKind
 from etcdpilot.model.cluster import ClusterSpec, Profile
@@ -191,8 +193,9 @@ def goes_first(content: Content) -> bool:
 
 
 def bytes_of(given: ProvidedFile, state: StateFolder) -> bytes:
-    """The bytes that were checked for the plan. StalePlanError if the file has changed."""
-    data = read(state.root / given.path)
+    """The certificates or the key that were checked for the plan, as clean PEM. StalePlanError if
+    the file has changed."""
+    data = clean_pem(read(state.root / given.path), given.path, is_key=given.is_key)
     if hashlib.sha256(data).hexdigest() != given.sha256:
         raise StalePlanError(
             f"{given.path} has changed since the plan was made.",
@@ -207,12 +210,15 @@ def take_operator(given: GivenFiles, context: StepContext) -> None:
     directory."""
 
     def text_of(role: str) -> str:
-        path = given.of(role)
-        file = ProvidedFile(path, role, context.recorded.given.sha256(path))
-        return bytes_of(file, context.state).decode()
+        file = ProvidedFile(given.of(role), role)
+        checked = replace(file, sha256=context.recorded.given.sha256(file))
+        return bytes_of(checked, context.state).decode()
 
     pair = KeptPair(text_of("operator_cert"), text_of("operator_key"))
     context.state.write_operator(pair, text_of("client_ca"))
+    if given.imported:  # an earlier release has kept these files as they were, also with a key
+        for role in ("client_ca", "peer_ca"):
+            write_private(context.state.root / given.of(role), text_of(role).encode())
     context.recorded = replace(context.recorded, has_operator=True)
 
 

@@ -11,12 +11,14 @@ import secrets
 import ssl
 import urllib.error
 import urllib.request
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import Client
+from etcdpilot.libs import pem
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.sentences import quoted
 
@@ -195,18 +197,21 @@ def trusting(url: str, cacert: str | None) -> ssl.SSLContext | None:
     """SpecError if the file does not contain certificates."""
     if not url.startswith("https:"):
         return None
+    authorities = read(cacert)
     try:
-        return ssl.create_default_context(cafile=cacert)
-    except OSError as error:  # includes ssl.SSLError
-        raise unreadable(str(cacert), error) from error
+        return ssl.create_default_context(cadata=authorities.decode() if authorities else None)
+    except ssl.SSLError as error:
+        raise unreadable(str(cacert), str(error)) from error
 
 
-def read(path: str | None) -> bytes | None:
-    """SpecError if the file is missing."""
+def read(path: str | None, render: Callable[[bytes], bytes] = pem.certificates) -> bytes | None:
+    """As clean PEM. SpecError if the file is missing, or cannot be used."""
     try:
-        return Path(path).read_bytes() if path else None
+        return render(Path(path).read_bytes()) if path else None
     except OSError as error:
-        raise unreadable(str(path), error) from error
+        raise unreadable(str(path), f"{error.strerror}.") from error
+    except pem.PemError as error:
+        raise unreadable(str(path), str(error)) from error
 
 
 def credentials(
@@ -215,12 +220,12 @@ def credentials(
     """None without TLS. Without `cacert`, the system's authorities are trusted."""
     if not cacert and not cert and not any(each.startswith("https:") for each in endpoints):
         return None
-    return Tls(read(cacert), read(cert), read(key))
+    return Tls(read(cacert), read(cert), read(key, pem.private_key))
 
 
-def unreadable(path: str, error: OSError) -> SpecError:
+def unreadable(path: str, why: str) -> SpecError:
     return SpecError(
         f"{path} cannot be used for the discovery service.",
-        why=f"{error.strerror or error}.",
+        why=why,
         remedy="Correct cacert, cert or key of bootstrap.discovery.",
     )

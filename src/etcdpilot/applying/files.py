@@ -1,4 +1,5 @@
-"""Writes files on all hosts at once. Does not start or stop members."""
+"""Writes files on all hosts at once, except certificates that running members serve. Does not start
+or stop members."""
 
 from __future__ import annotations
 
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.certificates import materialise
 from etcdpilot.applying.last_runs import last_run
 from etcdpilot.applying.rollback import keep_files
+from etcdpilot.applying.serving import replace_and_prove, served_files, working_ports
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.files import FileToWrite
 from etcdpilot.model.steps import WriteFiles
@@ -25,7 +27,12 @@ async def write(step: WriteFiles, context: StepContext) -> None:
         len(ready) == 1 and context.recorded.formed
     ):  # a member of a running cluster, which is restarted with them
         await gather_all(*(keep_files(member, files, context) for member, files in ready.items()))
-    await gather_all(*(write_on(member, files, context) for member, files in ready.items()))
+    for member, files in tuple(ready.items()):
+        served = served_files(member, files, context)
+        if served and (ports := await working_ports(member, context)):
+            await replace_and_prove(member, served, ports, context)
+            ready[member] = [file for file in files if file not in served]
+    await gather_all(*(write_on(name, files, context) for name, files in ready.items() if files))
     context.recorded = replace(context.recorded, key_hashes=context.state.key_hashes())
 
 

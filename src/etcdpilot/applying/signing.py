@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
@@ -33,9 +34,7 @@ def signer_pair(signer: Signer, wanted: ClusterSpec) -> KeptPair:
     from etcdpilot.pki.authority import load_authority
     from etcdpilot.pki.reading import pem
 
-    pair = KeptPair(
-        *(read(path).decode(errors="replace") for path in (signer.certificate, signer.key))
-    )
+    pair = KeptPair(read(signer.certificate), read(signer.key, is_key=True))
     authority = load_authority(pair.certificate.encode(), pair.key.encode(), opened(pair))
     chain = b"".join(pem(each) for each in (authority.certificate, *authority.parents))
     return KeptPair(chain.decode(), kept_key(pair.key, wanted))
@@ -62,13 +61,13 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
     ):
         ca_passphrase(new=True)
     signer = wanted.tls.signer
-    if signer and not kept and is_sealed(key := read(signer.key).decode(errors="replace")):
+    if signer and not kept and is_sealed(key := read(signer.key, is_key=True)):
         load_key(key.encode(), ca_passphrase(), source=signer.key)
 
 
-def read(path: str) -> bytes:
+def read(path: str, *, is_key: bool = False) -> str:
     try:
         require_trusted(Path(path), "The file of the signing authority", there=True)
-        return Path(path).read_bytes()
+        return clean_pem(Path(path).read_bytes(), path, is_key=is_key).decode()
     except OSError as error:
         raise SpecError(f"{path} cannot be read.", why=f"{error.strerror}.") from None

@@ -13,6 +13,7 @@ import click
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
 from etcdpilot.console.suggestions import completed
 from etcdpilot.console.text import clean
+from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.reading import is_stream
 from etcdpilot.files.writing import write_private
@@ -118,12 +119,12 @@ def copy_request(made: SigningRequest, folder: Path) -> SigningRequest:
 
 
 def read(path: Path) -> bytes:
-    """Read a certificate file. Raises Refused if other users can change it, because certificates
+    """The certificates of a file. Raises Refused if other users can change it, because certificates
     decide who may use the cluster."""
     try:
         if not is_stream(path):
             require_trusted(path, "The certificate file", there=True)
-        return path.read_bytes()
+        return clean_pem(path.read_bytes(), str(path))
     except OSError as error:
         raise SpecError(f"{path} cannot be read.", why=f"{error.strerror}.") from None
 

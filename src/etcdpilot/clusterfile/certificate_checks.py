@@ -100,6 +100,10 @@ def check_given(given: schema.GivenSection, document: Document, report: Report) 
             named = schema.hyphened(other)
             clash = f"would be installed as {files[role]}, like {named}; set two file names in tls.files"
             report.error((*path, schema.hyphened(role)), clash)
+    public = {files[role] for role in ("server_cert", "peer_cert", "client_ca", "peer_ca")}
+    for name in sorted(public & {files["server_key"], files["peer_key"]}):
+        clash = f"{name} is the file of a key and of a certificate, which all users can read; set two file names"
+        report.error((*TLS, "files"), clash)
     if "{name}" not in given.server_key and len(document["members"]) > 1:
         problem = "all members share one key, so one stolen key is enough to act as any member; use {name} in the path"
         report.warn((*path, "server-key"), problem)

@@ -45,8 +45,8 @@ class ProvidedFile:
     """A file that the user provides, with its path on this machine (absolute, or in the state
     directory).
 
-    `sha256`: of the content that was checked, so that nothing else is installed. Empty if it is
-    missing.
+    `sha256`: of the certificates or the key that were checked, as clean PEM, so that nothing else
+    is installed. Empty if it is missing.
     """
 
     path: str

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import hashlib
+
+from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.certificates import CertificateFacts, Purpose
+from etcdpilot.model.files import FileObservation, ProvidedFile
 from etcdpilot.model.findings import Finding
 
 IMPORTED = "imported"  # the folder of the state directory for certificates from `pki import`
@@ -80,7 +84,12 @@ class SignerObservation:
 
 @dataclass(frozen=True, slots=True)
 class GivenObservation:
-    """All given certificates: the SHA-256 of each file, and the findings."""
+    """All given certificates, and the findings.
+
+    `hashes` and `key_hashes`: by path, the SHA-256 of the certificates and of the key in a file, as
+    clean PEM. One file may have both. `saved_keys`: the SHA-256 of files of keys as they were
+    saved, if etcd can read them so.
+    """
 
     hashes: tuple[tuple[str, str], ...] = ()
     pairs: tuple[GivenPair, ...] = ()
@@ -89,10 +98,26 @@ class GivenObservation:
         Finding, ...
     ] = ()  # certificates that would be rejected while the files are replaced
     signer: SignerObservation | None = None
+    key_hashes: tuple[tuple[str, str], ...] = ()
+    saved_keys: tuple[tuple[str, str], ...] = ()
 
-    def sha256(self, path: str) -> str:
-        """Empty if the file is missing."""
-        return dict(self.hashes).get(path, "")
+    def sha256(self, file: ProvidedFile) -> str:
+        """Empty if the file is missing, or cannot be used."""
+        return dict(self.key_hashes if file.is_key else self.hashes).get(file.path, "")
+
+    def is_installed(self, file: ProvidedFile, there: FileObservation) -> bool:
+        """Whether etcd reads the content of `file` from `there`.
+
+        Comments and line ends do not count: writing a file of CAs again would cost a restart.
+        """
+        if there.sha256 == self.sha256(file):
+            return True
+        if file.is_key:  # never read from a host
+            return (file.path, there.sha256) in self.saved_keys
+        text = there.text.encode(errors="replace")
+        if not pem.is_usable_as_saved(text, is_key=False):
+            return False
+        return hashlib.sha256(pem.certificates(text)).hexdigest() == self.sha256(file)
 
 
 NOTHING_GIVEN = GivenObservation()

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
+from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.model.certificates import CertificateFacts, Purpose
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
@@ -91,14 +92,14 @@ def purpose_of(path: Path) -> Purpose | None:
 
 
 def _public_key(path: Path) -> str | None:
-    text = _read(path)
+    text = _read(path, is_key=True)
     if b"ENCRYPTED" in text:
         return None
     return public_key_digest(load_key(text, source=str(path)).public_key())
 
 
-def _read(path: Path) -> bytes:
+def _read(path: Path, *, is_key: bool = False) -> bytes:
     try:
-        return path.read_bytes()
+        return clean_pem(path.read_bytes(), str(path), is_key=is_key)
     except OSError as error:
         raise SpecError(f"{path} cannot be read.", why=error.strerror or str(error)) from None

@@ -5,16 +5,20 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 import stat
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
+from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.libs import pem
 from etcdpilot.model.addresses import host_part, is_address
 from etcdpilot.model.certificates import CertificateFacts, Purpose
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.files import FileObservation, ProvidedFile
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.given import (
     IMPORTED,
@@ -27,7 +31,7 @@ from etcdpilot.model.given import (
 )
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.rendering.security import tls_options
-from etcdpilot.state.passphrases import ENCRYPTED_MARK
+from etcdpilot.state.passphrases import is_sealed
 
 MISSING = "The file does not exist, or cannot be read."
 NO_FILE = "TLS-018"
@@ -44,21 +48,61 @@ def with_given(
     if given is None or not wanted.encrypted:
         return recorded
     observed = look_at_given(wanted, given, root, now)
-    taken = [(root / name, given.of(role)) for name, role in TAKEN]
-    has_operator = all(digest(read(path)) == observed.sha256(source) for path, source in taken)
+    has_operator = all(
+        is_copy(root / name, ProvidedFile(given.of(role), role), observed)
+        for name, role in copies(given)
+    )
     return replace(recorded, given=observed, has_operator=has_operator)
 
 
-TAKEN = (("client.crt", "operator_cert"), ("client.key", "operator_key"), ("ca.crt", "client_ca"))
+def copies(given: GivenFiles) -> Iterator[tuple[str, str]]:
+    """The files in the state directory that are rendered from given ones, and their roles."""
+    yield from (("client.crt", "operator_cert"), ("client.key", "operator_key"))
+    yield "ca.crt", "client_ca"
+    if given.imported:
+        yield from ((given.of(role), role) for role in ("client_ca", "peer_ca"))
+
+
+def is_copy(path: Path, file: ProvidedFile, observed: GivenObservation) -> bool:
+    data = read(path)
+    if data is None:
+        return not observed.sha256(file)
+    text = data.decode(errors="replace")
+    return observed.is_installed(
+        file, FileObservation(str(path), 0, "", len(data), digest(data), text)
+    )
 
 
 def look_at_given(
     wanted: ClusterSpec, given: GivenFiles, root: Path, now: datetime
 ) -> GivenObservation:
     texts = {path: read(root / path) for path in dict.fromkeys(paths(wanted, given))}
-    hashes = tuple((path, digest(text)) for path, text in texts.items() if text is not None)
-    pairs = tuple(look_at_pair(use, texts, root, now) for use in uses(wanted, given))
-    return GivenObservation(hashes, pairs, tuple(authority_findings(given, texts, now)))
+    return replace(
+        digests_of(texts),
+        pairs=tuple(look_at_pair(use, texts, root, now) for use in uses(wanted, given)),
+        authorities=tuple(authority_findings(given, texts, now)),
+    )
+
+
+def digests_of(texts: Texts) -> GivenObservation:
+    found = {path: text for path, text in texts.items() if text is not None}
+    return GivenObservation(
+        hashes=tuple(clean_digests(found, pem.certificates)),
+        key_hashes=tuple(clean_digests(found, pem.private_key)),
+        saved_keys=tuple(
+            (path, digest(text))
+            for path, text in found.items()
+            if pem.is_usable_as_saved(text, is_key=True)
+        ),
+    )
+
+
+def clean_digests(
+    texts: dict[str, bytes], render: Callable[[bytes], bytes]
+) -> Iterator[tuple[str, str]]:
+    for path, text in texts.items():
+        with suppress(pem.PemError):  # a finding says why, if the file is needed for this
+            yield path, digest(render(text))
 
 
 def paths(wanted: ClusterSpec, given: GivenFiles) -> Iterator[str]:
@@ -123,7 +167,7 @@ Texts = dict[str, bytes | None]
 
 def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> GivenPair:
     from etcdpilot.pki.checks import CertificateContext, check_certificate
-    from etcdpilot.pki.reading import chain, read_certificate
+    from etcdpilot.pki.reading import chain, read_certificates
     from etcdpilot.pki.remedies import Issuer
 
     def pair(facts: CertificateFacts | None, *findings: Finding) -> GivenPair:
@@ -133,10 +177,12 @@ def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> Given
     if text is None:
         return pair(None, unreadable(use.certificate, MISSING))
     try:
-        facts = read_certificate(text)
-        way_up = chain(text, trusted) if trusted is not None else None
+        facts = read_certificates(text)[0]
     except SpecError as error:
         return pair(None, unreadable(use.certificate, error.why or error.what))
+    way_up = None
+    with suppress(SpecError):  # `authority_findings` names that file
+        way_up = chain(text, trusted) if trusted is not None else None
     public_key, key_findings = look_at_key(use.key, texts[use.key])
     judged = check_certificate(
         facts,
@@ -211,8 +257,8 @@ def read(path: Path) -> bytes | None:
         return None
 
 
-def digest(text: bytes | None) -> str:
-    return "" if text is None else hashlib.sha256(text).hexdigest()
+def digest(text: bytes) -> str:
+    return hashlib.sha256(text).hexdigest()
 
 
 def mode_of(path: Path) -> int | None:
@@ -255,9 +301,9 @@ def key_findings(signer: Signer, own: CertificateFacts, text: bytes | None) -> t
 
     if text is None:
         return (unreadable(signer.key, MISSING),)
-    if ENCRYPTED_MARK.encode() in text:
-        return ()
     try:
+        if is_sealed(clean_pem(text, signer.key, is_key=True).decode()):
+            return ()
         key = load_key(text, source=signer.key)
     except SpecError as error:
         return (unreadable(signer.key, " ".join(filter(None, (error.what, error.why)))),)

@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from etcdpilot.libs import pem
 from etcdpilot.model.certificates import CLIENT_AUTH, CertificateFacts
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
@@ -85,7 +86,7 @@ def verifying_context(target: HandshakeTarget) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:
-        context.load_verify_locations(cadata=target.trusted.decode())
+        context.load_verify_locations(cadata=pem.certificates(target.trusted).decode())
     except (ssl.SSLError, ValueError) as error:
         raise SpecError(
             "The file of trusted authorities does not contain certificates in PEM.", why=str(error)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -27,6 +26,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.observing.files import question_for
+from etcdpilot.observing.given_certificates import digests_of, read
 from etcdpilot.pki.remedies import Issuer
 from etcdpilot.rendering.certificate_files import (
     certificate_files,
@@ -291,16 +291,14 @@ def given_key_matches(
         return False
     if given is None:
         return None  # its key stays on the host
-    kept = [
-        inputs.state.root / given.of(each, member.name)
+    files = [
+        ProvidedFile(given.of(each, member.name), each)
         for each in (role, role.replace("_cert", "_key"))
     ]
-    digests = [
-        hashlib.sha256(file.read_bytes()).hexdigest() if file.is_file() else "" for file in kept
-    ]
-    if digests[0] != there.sha256:
+    observed = digests_of({file.path: read(inputs.state.root / file.path) for file in files})
+    if not observed.is_installed(files[0], there):
         return None
-    return digests[1] == key.sha256
+    return observed.is_installed(files[1], key)
 
 
 def key_path(member: MemberSpec, path: str, wanted: ClusterSpec) -> str:

@@ -15,6 +15,7 @@ from types import MappingProxyType
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import quick_context
+from etcdpilot.libs import pem
 from etcdpilot.model.certificates import CertificateFacts
 from etcdpilot.model.cluster import ClusterSpec, earlier
 from etcdpilot.model.errors import SpecError
@@ -177,6 +178,14 @@ def credentials(state: StateFolder) -> TlsCredentials | None:
         if pair is None or not state.client_ca.exists():
             return None
         authorities = text_of(state.client_ca)
+        with suppress(pem.PemError):  # an earlier release has copied given files as they were
+            authorities, pair = (
+                pem.certificates(authorities.encode()).decode(),
+                KeptPair(
+                    pem.certificates(pair.certificate.encode()).decode(),
+                    pem.private_key(pair.key.encode()).decode(),
+                ),
+            )
         if not can_be_used(authorities, pair):
             require_certificates(state.client_ca, authorities)
             if not (is_sealed(pair.key) or state.operator_to_write() or belong_together(state)):

@@ -26,7 +26,7 @@ from etcdpilot.pki.keys import (
     signing_hash,
 )
 from etcdpilot.pki.names import alternative_names, extended_key_usage, key_usage, x509_name
-from etcdpilot.pki.reading import pem
+from etcdpilot.pki.reading import load_certificates, pem
 
 # A host whose clock is a little behind must accept a certificate that was just issued.
 CLOCK_TOLERANCE = timedelta(minutes=5)
@@ -87,9 +87,9 @@ def load_authority(
 ) -> Authority:
     """An authority from PEM: its certificate, then those above it. SpecError if it cannot sign."""
     try:
-        certificate, *parents = x509.load_pem_x509_certificates(certificate_pem)
-    except ValueError as error:
-        raise SpecError("The CA certificate is not a certificate in PEM.") from error
+        certificate, *parents = load_certificates(certificate_pem)
+    except SpecError as error:
+        raise SpecError("The CA certificate is not a certificate in PEM.", why=error.why) from error
     key = load_key(key_text, passphrase, source="The CA key")
     if public_key_digest(certificate.public_key()) != public_key_digest(key.public_key()):
         raise SpecError(

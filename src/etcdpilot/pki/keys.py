@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric.types import (
     PublicKeyTypes,
 )
 
+from etcdpilot.libs.pem import PemError, private_key
 from etcdpilot.model.certificates import KeyKind
 from etcdpilot.model.errors import SpecError
 
@@ -54,6 +55,10 @@ def traditional_key_pem(key: PrivateKey) -> bytes:
 
 def load_key(pem: bytes, passphrase: bytes | None = None, *, source: str = "the key") -> PrivateKey:
     """Read a PEM key: RSA, or ECDSA on P-256, P-384 or P-521. SpecError for anything else."""
+    try:
+        pem = private_key(pem)
+    except PemError as error:
+        raise SpecError(f"{source} is not a private key in PEM.", why=str(error)) from None
     if passphrase and b"ENCRYPTED" not in pem:
         passphrase = None  # cryptography rejects a passphrase that is not needed
     try:

@@ -11,6 +11,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, rsa
 
+from etcdpilot.libs.pem import PemError, certificate_blocks
 from etcdpilot.model.certificates import CertificateFacts, KeyKind
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.locks import printable
@@ -21,13 +22,14 @@ Extension = TypeVar("Extension", bound=x509.ExtensionType)
 
 
 def load_certificates(text: bytes) -> list[x509.Certificate]:
-    """All certificates of a PEM text in order, or the one of a DER; SpecError without any."""
+    """All certificates of a PEM or DER file in order; SpecError without any."""
     try:
-        if b"-----BEGIN" in text:
-            return x509.load_pem_x509_certificates(text)
-        return [x509.load_der_x509_certificate(text)]
-    except ValueError as error:
+        return [x509.load_der_x509_certificate(each.der) for each in certificate_blocks(text)]
+    except PemError as error:
         raise SpecError("This is not a certificate.", why=str(error)) from error
+    except (ValueError, x509.InvalidVersion) as error:
+        why = f"It contains a block that is not an X.509 certificate: {error}."
+        raise SpecError("This is not a certificate.", why=why) from error
 
 
 def read_certificates(text: bytes) -> tuple[CertificateFacts, ...]:

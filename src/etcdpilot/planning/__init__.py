@@ -38,7 +38,12 @@ from etcdpilot.planning.destroying import is_started, not_reached
 from etcdpilot.planning.differences import file_changes
 from etcdpilot.planning.encryption import tls_migration_refusals, tls_migration_warnings
 from etcdpilot.planning.files import all_changes, environment_refusals
-from etcdpilot.planning.given import given_refusals, given_warnings, installed_refusals
+from etcdpilot.planning.given import (
+    given_refusals,
+    given_warnings,
+    installed_refusals,
+    leaked_key_warnings,
+)
 from etcdpilot.planning.last_runs import missing_release_refusals, running_releases
 from etcdpilot.planning.lifetimes import (
     authority_warnings,
@@ -133,6 +138,7 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
     if formed:
         warnings += lost_warnings(inputs)
     warnings += given_warnings(wanted, inputs.recorded)
+    warnings += leaked_key_warnings(inputs)
     warnings += source_warnings(inputs, formed=formed)
     warnings += late_clock_warnings(observed)
     warnings += authority_warnings(inputs.recorded, inputs.now)

@@ -57,7 +57,7 @@ def change_of(
             return FileChange(member, file.path, f"changed{also}", unified(file.path, before, text))
         case LeafCertificate(spec) if why := due(spec, host.certificate(file.path), recorded, now):
             return FileChange(member, file.path, f"replaces the present certificate, because {why}")
-        case ProvidedFile(path, _, sha256) if sha256 != there.sha256:
+        case ProvidedFile(path) as given if not recorded.given.is_installed(given, there):
             return FileChange(member, file.path, f"changed: {path}")
         case AuthorityBundle() if has_attributes(there, file):
             return FileChange(member, file.path, "changed: the trusted certificate authorities")

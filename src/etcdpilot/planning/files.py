@@ -83,8 +83,12 @@ def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed:
                 or there is None
                 or there.sha256 != bundle_hash(authorities, recorded)
             )
-        case ProvidedFile(_, _, sha256):
-            return attributes_differ(file, there) or there is None or there.sha256 != sha256
+        case ProvidedFile() as given:
+            return (
+                attributes_differ(file, there)
+                or there is None
+                or not recorded.given.is_installed(given, there)
+            )
         case InstalledFile():
             return False
         case LeafCertificate():

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
+from etcdpilot.libs.pem import mentions_key
 from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.files import InstalledFile
+from etcdpilot.model.files import InstalledFile, ProvidedFile
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.given import OPERATOR_PAIR, GivenFiles, GivenPair
 from etcdpilot.model.knowledge import Known
@@ -151,6 +152,24 @@ def given_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[str
             if not finding.stops and finding.severity is not Severity.INFO:
                 text = f"{subject(pair, finding)} {finding.what}. {finding.why}".strip()
                 yield f"{text[0].upper()}{text[1:]}"
+
+
+def leaked_key_warnings(inputs: PlanningInput) -> Iterator[str]:
+    """Earlier releases copied a file with a certificate and its key as it was."""
+    for name, host in inputs.observed.reachable.items():
+        leaked = tuple(
+            file.path
+            for file in inputs.files.get(name, ())
+            if isinstance(file.content, ProvidedFile)
+            and not file.content.is_key
+            and (there := host.file(file.path))
+            and mentions_key(there.text.encode(errors="replace"))
+        )
+        if leaked:
+            yield (
+                f"Other users of the host of {name} may have read a private key in {listed(leaked)}. `apply` removes it "
+                "from there. Replace that key and its certificate."
+            )
 
 
 def nothing_imported() -> Refusal:

@@ -73,7 +73,7 @@ def with_digest(file: FileSpec, recorded: RecordedState) -> FileSpec:
     """Add the digest of a given file, so that exactly the checked content is installed."""
     if not isinstance(file.content, ProvidedFile):
         return file
-    digest = recorded.given.sha256(file.content.path)
+    digest = recorded.given.sha256(file.content)
     return replace(file, content=replace(file.content, sha256=digest))
 
 

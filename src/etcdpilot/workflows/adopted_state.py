@@ -6,14 +6,15 @@ import posixpath
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 from etcdpilot.applying.certificates import write_operator
+from etcdpilot.applying.signing import read as read_signer_file
 from etcdpilot.etcd.cluster_connection import TlsCredentials
-from etcdpilot.files.reading import read_text
+from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.hosts.survey import FoundEtcd
+from etcdpilot.libs.pem import mentions_key, private_key
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.last_run import LastRun
@@ -59,9 +60,15 @@ async def copy_certificate(wanted: ClusterSpec, state: StateFolder, hosts: Clust
 
 
 async def renew_copy(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
-    """Copy the member's certificate again if the present copy has expired or is about to."""
-    own = operator(state)
-    if own is None or own.not_after - datetime.now(UTC) < ABOUT_TO_EXPIRE:
+    """Copy the member's certificate again if the present copy has expired or is about to, or if an
+    earlier release has copied a key with it."""
+    own, pair = operator(state), state.operator()
+    if (
+        own is None
+        or pair is None
+        or own.not_after - datetime.now(UTC) < ABOUT_TO_EXPIRE
+        or mentions_key(pair.certificate.encode())
+    ):
         with suppress(HostFailed, ClusterFailed):  # no host answers, or no member runs
             await copy_certificate(wanted, state, hosts)
 
@@ -97,7 +104,7 @@ async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
     adopted = wanted.adopted
     assert adopted is not None
     if adopted.ca_key_here:
-        return read_text(Path(adopted.ca_key)).encode()
+        return read_signer_file(adopted.ca_key, is_key=True).encode()
     for member in wanted.members:
         try:
             host = await hosts.host(member.name)
@@ -115,7 +122,15 @@ async def trust_of(host: SshHost, options: Mapping[str, str]) -> TlsCredentials:
     """The authorities of the cluster, and the certificate of a member, which etcd uses as a client
     itself."""
     names = ("trusted-ca-file", "cert-file", "key-file")
-    return TlsCredentials(*[await content_of(host, options[name]) for name in names])
+    ca, certificate, key = [
+        clean_pem(
+            await content_of(host, options[name]),
+            f"{options[name]} on {host.name}",
+            is_key=name == "key-file",
+        )
+        for name in names
+    ]
+    return TlsCredentials(ca, certificate, key)
 
 
 async def content_of(host: SshHost, path: str) -> bytes:
@@ -165,4 +180,4 @@ def signing_pair(authorities: bytes, key: bytes) -> KeptPair | None:
         return None
     if [each.public_key for each in found] != [public]:
         return None
-    return KeptPair(pem(load_certificates(authorities)[0]).decode(), key.decode())
+    return KeptPair(pem(load_certificates(authorities)[0]).decode(), private_key(key).decode())

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.etcd.errors import TlsProblem, Unavailable
+from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.model.cluster import ClientAccess
 from etcdpilot.model.errors import SpecError
 from etcdpilot.observing.external import FoundCluster, find_cluster
@@ -24,8 +25,14 @@ def config_of(access: ClientAccess, password: str = "") -> ClientConfig:
         raise SpecError("--cert and --key must be used together.", remedy="Pass both, or neither.")
     credentials = None
     if access.cacert or access.cert:
-        credentials = TlsCredentials(*map(read, (access.cacert, access.cert, access.key)))
+        credentials = TlsCredentials(
+            read_pem(access.cacert), read_pem(access.cert), read_pem(access.key, is_key=True)
+        )
     return ClientConfig(access.endpoints, credentials, access.user or None, password)
+
+
+def read_pem(path: str, *, is_key: bool = False) -> bytes:
+    return clean_pem(read(path), path, is_key=is_key) if path else b""
 
 
 def read(path: str) -> bytes:

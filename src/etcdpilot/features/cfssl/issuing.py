@@ -33,6 +33,7 @@ from etcdpilot.model.certificates import name_text
 from etcdpilot.model.errors import SpecError
 from etcdpilot.pki.keys import PrivateKey, load_key, public_key_digest, traditional_key_pem
 from etcdpilot.pki.names import distinguished_name
+from etcdpilot.pki.reading import load_certificates
 
 
 def load_signer(
@@ -155,8 +156,8 @@ def _path_length(authority: x509.Certificate) -> int | None:
 
 def _load_certificate(pem: bytes) -> x509.Certificate:
     try:
-        return x509.load_pem_x509_certificates(pem)[0]
-    except ValueError:
+        return load_certificates(pem)[0]
+    except SpecError:
         raise CfsslError(
             PARSE_CERTIFICATE, "Failed to decode certificate", why="It is not a certificate in PEM."
         ) from None

@@ -1,0 +1,102 @@
+"""Replaces the certificates of running members one member at a time, and proves each.
+
+etcd reads its certificate and key for every handshake. So writing them takes effect at once,
+without a restart, while open connections, such as etcdpilot's own, go on and hide a failure. Only a
+new handshake shows whether clients and peers can still connect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from etcdpilot.applying.rollback import as_it_is
+from etcdpilot.applying.trust import anchors, listeners
+from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.files import FileToWrite
+from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
+from etcdpilot.rendering.certificate_files import peer_authority
+
+if TYPE_CHECKING:
+    from etcdpilot.applying.context import StepContext
+
+ATTEMPTS, PAUSE_SECONDS = 5, 0.1
+# The member has shown a certificate that we trust. We show none.
+SERVED = (HandshakeOutcome.ACCEPTED, HandshakeOutcome.CLIENT_MISSING)
+
+
+def served_files(name: str, files: list[FileToWrite], context: StepContext) -> list[FileToWrite]:
+    """Those of `files` that the member reads for a handshake."""
+    wanted = context.wanted
+    if not wanted.encrypted or not context.recorded.formed or name not in wanted.names:
+        return []
+    own = wanted.certificate_paths(wanted.member(name))
+    paths = (own.server_cert, own.server_key, own.peer_cert, own.peer_key)
+    return [file for file in files if file.path in paths]
+
+
+async def working_ports(name: str, context: StepContext) -> list[HandshakeTarget]:
+    """The ports of a member that serve a valid certificate now, seen from this machine."""
+    targets = [
+        HandshakeTarget(each.url, trusted, server_name=each.server_name)
+        for each in listeners(context)
+        if each.member == name and (trusted := authorities_of(each.role, context))
+    ]
+    met = await gather_all(*(shake_hands(target) for target in targets))
+    return [
+        target
+        for target, answer in zip(targets, met, strict=True)
+        if target.encrypted and answer.outcome in SERVED
+    ]
+
+
+def authorities_of(role: str, context: StepContext) -> bytes:
+    """Those that sign for the client ports or the peer ports. Empty if there are none yet."""
+    given, state = context.wanted.tls.given, context.state
+    if role == "peer" and given is None:
+        return anchors(peer_authority(context.wanted), context)
+    path = state.root / given.of("peer_ca") if given and role == "peer" else state.client_ca
+    return path.read_bytes() if path.exists() else b""
+
+
+async def replace_and_prove(
+    name: str, files: list[FileToWrite], ports: Sequence[HandshakeTarget], context: StepContext
+) -> None:
+    """Write `files`. If one of `ports` stops working, restore the previous ones and raise
+    ClusterFailed."""
+    host, user = await context.hosts.host(name), context.wanted.member(name).service.user
+    previous = await gather_all(*(as_it_is(name, file, context) for file in files))
+    await host.write(files, user=user)
+    failed = await failed_handshake(ports, context)
+    if failed is None:
+        return
+    await host.write([without_leaked_key(file) for file in previous if file], user=user)
+    raise ClusterFailed(
+        f"{name} cannot serve its new certificate. Its previous certificate and key were restored.",
+        why=f"{failed}.\nNo other member was changed after it.",
+        remedy=f"The log of {name} may name the cause. Correct the certificate or its key, then run the same "
+        "command again.",
+    )
+
+
+async def failed_handshake(
+    ports: Sequence[HandshakeTarget], context: StepContext
+) -> Handshake | None:
+    """None once all ports work. A busy host gets more than one attempt."""
+    for _ in range(ATTEMPTS):
+        met = await gather_all(*(shake_hands(port) for port in ports))
+        failed = next((answer for answer in met if answer.outcome not in SERVED), None)
+        if failed is None:
+            break
+        await context.clock.sleep(PAUSE_SECONDS)
+    return failed
+
+
+def without_leaked_key(file: FileToWrite) -> FileToWrite:
+    """A file that all users can read gets back only its certificates."""
+    if not file.mode & 0o077:
+        return file
+    return FileToWrite(file.path, file.mode, file.owner, clean_pem(file.data, file.path))
