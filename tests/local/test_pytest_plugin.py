@@ -128,3 +128,61 @@ def test_missing_etcd_can_be_made_a_failure(tmp_path: Path):
     options = ("--require-etcd", "--etcd", str(tmp_path))
     done = run_pytest(tmp_path, "def test_it(etcd_cluster): pass\n", *options)
     assert "1 error" in done.stdout and f"There is no etcd at {tmp_path}/etcd." in done.stdout
+
+
+WIDER_FIXTURES = """
+import pytest
+
+@pytest.fixture(scope="session")
+def endpoints(etcd_cluster):
+    return etcd_cluster.endpoints
+
+@pytest.fixture(scope="class")
+def seeded(etcd_cluster):
+    with etcd_cluster.sync_client() as client:
+        assert client.get("junk") is None
+        client.put("seed", "1")
+        client.put("leased", "1", lease=client.leases.grant(600).id)
+
+def keys(client):
+    return {each.key: each.value for each in client.scan()}
+
+def test_the_cluster_may_be_asked_for_by_name(request):
+    request.getfixturevalue("etcd_sync").put("junk", "1")
+
+class TestWithSeeds:
+    def test_what_a_wider_fixture_wrote_is_there(self, seeded, etcd_sync):
+        assert keys(etcd_sync) == {b"seed": b"1", b"leased": b"1"}
+        etcd_sync.put("seed", "changed")
+        etcd_sync.put("junk", "2")
+
+    def test_and_is_there_again_without_what_a_test_wrote(self, seeded, etcd_sync):
+        assert keys(etcd_sync) == {b"seed": b"1", b"leased": b"1"}
+
+def test_it_ends_with_its_fixture(endpoints, etcd_cluster, etcd_sync):
+    assert keys(etcd_sync) == {} and endpoints == etcd_cluster.endpoints
+    etcd_cluster.pause(name="etcd-1")
+    etcd_cluster.resume(name="etcd-1")
+    etcd_cluster.kill(name="etcd-1")
+    assert not etcd_cluster.status().healthy
+    etcd_cluster.restart(name="etcd-1")
+    etcd_cluster.wait_until_healthy()
+"""
+
+LASTING_KEYS = """
+def test_one_writes(etcd_sync):
+    etcd_sync.put("a", "1")
+
+def test_the_next_reads(etcd_sync):
+    assert etcd_sync.get("a").value == b"1"
+"""
+
+
+def test_fixtures_with_a_wider_scope_can_use_the_cluster(tmp_path: Path):
+    done = run_pytest(tmp_path, WIDER_FIXTURES)
+    assert "4 passed" in done.stdout, done.stdout + done.stderr
+
+
+def test_one_setting_lets_keys_last_from_test_to_test(tmp_path: Path):
+    done = run_pytest(tmp_path, LASTING_KEYS, "-o", "etcd_keep_keys=true")
+    assert "2 passed" in done.stdout, done.stdout + done.stderr

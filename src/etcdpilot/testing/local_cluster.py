@@ -21,6 +21,7 @@ from etcdpilot.hosts.local import LocalHost
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.releases.etcdctl import EtcdctlConnection, environment_for, find_etcdctl
+from etcdpilot.testing.content import Content, read_content, remove_the_rest, restore_keys
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.asyncio_client import Client
@@ -44,8 +45,8 @@ class LocalCluster:
     """A cluster on this machine: `with LocalCluster() as cluster:`
 
     `etcd` is a release, such as "3.6.16", or the path of a binary. Methods that take a member also
-    take its name. Every method blocks until it is complete. In an async test, write `await
-    asyncio.to_thread(cluster.restart, member)`.
+    take its name, in its place or as `name=`. Every method blocks until it is complete. In an
+    async test, write `await asyncio.to_thread(cluster.restart, member)`.
     """
 
     def __init__(
@@ -159,37 +160,36 @@ class LocalCluster:
         self._broken.update(each.name for each in self.members)
         self._run(self._stop)
 
-    def kill(self, member: str | Member) -> None:
+    def kill(self, member: str | Member = "", *, name: str = "") -> None:
         """Kill a member with SIGKILL. Returns when the process has ended."""
-        name = self._name(member)
+        name = self._name(member or name)
         self._broken.add(name)
         self._signal(name, signal.SIGKILL)
         self._wait_gone(name)
 
-    def pause(self, member: str | Member) -> None:
+    def pause(self, member: str | Member = "", *, name: str = "") -> None:
         """Pause a member with SIGSTOP. It keeps its connections, but does not answer."""
-        name = self._name(member)
+        name = self._name(member or name)
         self._broken.add(name)
         self._signal(name, signal.SIGSTOP)
 
-    def resume(self, member: str | Member) -> None:
+    def resume(self, member: str | Member = "", *, name: str = "") -> None:
         """Continue a member after `pause`."""
-        self._signal(self._name(member), signal.SIGCONT)
+        self._signal(self._name(member or name), signal.SIGCONT)
 
-    def restart(self, *members: str | Member) -> None:
+    def restart(self, *members: str | Member, name: str | None = None) -> None:
         """Start members again if they were killed or paused, else restart them. Returns when they
         answer. Without a majority no member answers: then restart several at once."""
-        names = [self._name(member) for member in members]
-        for name in names:
-            self.resume(name)
+        names = [self._name(each) for each in (*members, name) if each is not None]
+        for each in names:
+            self.resume(each)
         self._run(lambda: self._restart(names))
         self._broken.difference_update(names)
 
     def reset(self) -> None:
         """Start members that were killed or paused, and delete all keys, leases, users and roles.
         Raises ClusterFailed if members were added or removed, or if there is an alarm."""
-        self.restart(*sorted(self._broken))
-        self._run(self._empty)
+        self._reset_to(Content())
 
     def status(self) -> Status:
         from etcdpilot.workflows import opening
@@ -252,26 +252,35 @@ class LocalCluster:
             async for _ in operations.apply(context, agreed):
                 pass
 
-    async def _empty(self) -> None:
+    def _content(self) -> Content:
+        return self._run(lambda: read_content(self._own_client(), frozenset(self._broken)))
+
+    def _reset_to(self, kept: Content) -> None:
+        self.restart(*sorted(self._broken - kept.stopped))
+        self._run(lambda: restore_keys(self._own_client(), kept, READY_SECONDS))
+        self._run(self._require_undamaged)
+        self._run(lambda: remove_the_rest(self._own_client(), kept))
+
+    def _build_again(self) -> None:
+        """Replace the cluster by a new one in the same directory."""
+        self.close()
+        shutil.rmtree(self.directory, ignore_errors=True)
+        self.directory.mkdir(mode=0o700)
+        self.start()
+
+    def _own_client(self) -> Client:
         if self._cleaner is None:
             self._cleaner = self.client()
-        client = self._cleaner
-        await client.delete(b"", prefix=True, timeout=READY_SECONDS, repeat=True)
+        return self._cleaner
+
+    async def _require_undamaged(self) -> None:
+        client = self._own_client()
         found, alarms = await asyncio.gather(client.cluster.list(), client.maintenance.alarms())
         present = sorted((member.name, member.is_learner) for member in found.members)
         if present != sorted((member.name, False) for member in self.members):
             raise ClusterFailed("The members of this cluster were changed. Start a new cluster.")
         if alarms:  # after disarming a full database, the next write would raise the alarm again
             raise ClusterFailed("This cluster has an alarm. Start a new cluster.")
-        leases, users, roles, _ = await asyncio.gather(
-            client.leases.list(), client.auth.users(), client.auth.roles(), client.auth.disable()
-        )
-        await asyncio.gather(
-            *(client.auth.delete_user(user) for user in users),
-            *(client.auth.delete_role(role) for role in roles),
-        )
-        ended = (client.leases.revoke(lease) for lease in leases)
-        await asyncio.gather(*ended, return_exceptions=True)  # some end by themselves
 
     def _name(self, member: str | Member) -> str:
         name = member.name if isinstance(member, Member) else member

@@ -4,13 +4,15 @@
         etcd_cluster.kill(etcd_cluster.leader)
         assert await etcd.get("a") is None
 
-All tests share one TLS cluster of three members. Each test finds it healthy and empty.
-`new_etcd_cluster` starts others.
+All tests share one TLS cluster of three members. Each test finds it healthy and empty, except for
+what fixtures with a wider scope have written. With `etcd_keep_keys = true`, each test finds it as
+the last one has left it. `new_etcd_cluster` starts others.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import warnings
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -18,8 +20,10 @@ import pytest
 if TYPE_CHECKING:
     from etcdpilot.etcd.asyncio_client import Client
     from etcdpilot.etcd.sync_client import SyncClient
+    from etcdpilot.testing.content import Content
     from etcdpilot.testing.local_cluster import LocalCluster
 
+KEEP = "Do not reset etcd_cluster between tests: keys last from test to test."
 REQUIRE = "Let tests fail, instead of skipping them, if there is no etcd for them."
 RELEASE = "Release of etcd for the fixtures, such as 3.6.16, or the path of a binary."
 
@@ -28,46 +32,102 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("etcdpilot")
     group.addoption("--require-etcd", action="store_true", help=REQUIRE)
     group.addoption("--etcd", metavar="RELEASE", help=RELEASE)
+    group.addoption("--etcd-keep-keys", action="store_true", help=KEEP)
+    parser.addini("etcd_keep_keys", KEEP, type="bool", default=False)
     parser.addini("require_etcd", REQUIRE, type="bool", default=False)
     parser.addini("etcd", RELEASE)
 
 
 class SharedCluster:
-    """The cluster of all tests of this run, started by the first that needs it."""
+    """A plugin of pytest that resets `etcd_cluster` between tests.
 
-    def __init__(self, start: Callable[[], LocalCluster]) -> None:
-        self._start = start
-        self._cluster: LocalCluster | None = None
+    What a fixture with a wider scope than one test has written stays until that fixture ends.
+    """
 
-    def ready(self) -> LocalCluster:
-        """The shared cluster, healthy and empty. It is replaced if a test has damaged it
-        permanently."""
-        if self._cluster is not None:
-            try:
-                self._cluster.reset()
-                return self._cluster
-            except Exception:  # such as Denied, after a test that enabled auth
-                self.close()
-        self._cluster = self._start()
-        return self._cluster
+    def __init__(self) -> None:
+        self.cluster: LocalCluster | None = None  # while it runs, and is to be reset
+        self._used = False
+        # By fixture. None: it has left the cluster unreadable, for example with auth enabled.
+        self._written: dict[object, Content | None] = {}
 
-    def close(self) -> None:
-        if self._cluster is not None:
-            self._cluster.close()
-            self._cluster = None
+    @pytest.hookimpl(tryfirst=True)  # before the fixtures of the test
+    def pytest_runtest_setup(self) -> None:
+        if self._used and self.cluster is not None:
+            self._used = False
+            self._reset(self.cluster)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_teardown(self, item: pytest.Item) -> None:
+        # Unlike the item, its request also knows the names that `getfixturevalue` was asked for.
+        request = getattr(item, "_request", None) or item
+        self._used |= "etcd_cluster" in getattr(request, "fixturenames", ())
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_fixture_setup(
+        self, fixturedef: pytest.FixtureDef[Any], request: pytest.FixtureRequest
+    ) -> Iterator[None]:
+        if fixturedef.scope == "function" or fixturedef.argname == "etcd_cluster":
+            yield
+            return
+        before = self._content()
+        yield
+        if self.cluster is None or "etcd_cluster" not in request.fixturenames:
+            return
+        after = self._content()
+        written = after.since(before) if before is not None and after is not None else after
+        if "etcd_cluster" in fixturedef.argnames or written is None or not written.is_empty:
+            self._written[fixturedef] = written
+            request.addfinalizer(lambda: self._forget(fixturedef))
+
+    def _forget(self, fixture: object) -> None:
+        del self._written[fixture]
+        self._used = True
+
+    def _content(self) -> Content | None:
+        if self.cluster is None:
+            return None
+        from etcdpilot.etcd.errors import EtcdError
+
+        try:
+            return self.cluster._content()
+        except EtcdError:
+            return None
+
+    def _reset(self, cluster: LocalCluster) -> None:
+        from etcdpilot.testing.content import together
+
+        parts = [each for each in self._written.values() if each is not None]
+        if len(parts) < len(self._written):
+            return
+        try:
+            cluster._reset_to(together(parts))
+        except Exception as error:  # such as Denied, after a test that enabled auth
+            if not self._written:
+                cluster._build_again()
+                return
+            warnings.warn(
+                f"etcd_cluster could not be reset, and fixtures still use it: {error}", stacklevel=1
+            )
+
+
+SHARED = pytest.StashKey[SharedCluster]()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.stash[SHARED] = SharedCluster()
+    config.pluginmanager.register(config.stash[SHARED])
 
 
 @pytest.fixture(scope="session")
-def _shared_etcd_cluster(pytestconfig: pytest.Config) -> Iterator[SharedCluster]:
-    shared = SharedCluster(lambda: _started(pytestconfig))
-    yield shared
-    shared.close()
-
-
-@pytest.fixture
-def etcd_cluster(_shared_etcd_cluster: SharedCluster) -> LocalCluster:
-    """Three members of etcd with TLS, healthy and empty; see LocalCluster."""
-    return _shared_etcd_cluster.ready()
+def etcd_cluster(pytestconfig: pytest.Config) -> Iterator[LocalCluster]:
+    """Three members of etcd with TLS, which each test finds healthy and empty; see LocalCluster."""
+    cluster = _started(pytestconfig)
+    shared = pytestconfig.stash[SHARED]
+    if not (pytestconfig.getoption("--etcd-keep-keys") or pytestconfig.getini("etcd_keep_keys")):
+        shared.cluster = cluster
+    yield cluster
+    shared.cluster = None
+    cluster.close()
 
 
 @pytest.fixture
