@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
+from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -13,15 +16,16 @@ from etcdpilot.files.writing import write_private
 from etcdpilot.releases.local_binaries import cache_root
 
 MAX_FILES = 200
+PACKAGE = Path(__file__).parents[1]
 
 
 def recall(text: str, folder: Path) -> dict[str, Any] | None:
-    """The complete document for this text, folder and version, or None."""
+    """The complete document for this text and folder that this code has made, or None."""
     if not is_trusted(place(text, folder)):
         return None
     try:
         found = json.loads(place(text, folder).read_text())
-    except (OSError, ValueError):
+    except (OSError, ValueError, RecursionError):
         return None
     return found if isinstance(found, dict) else None
 
@@ -37,8 +41,22 @@ def keep(text: str, folder: Path, resolved: dict[str, Any]) -> None:
 
 
 def place(text: str, folder: Path) -> Path:
-    name = hashlib.sha256(f"{__version__}\0{folder.absolute()}\0{text}".encode()).hexdigest()
+    name = hashlib.sha256(f"{this_code()}\0{folder.absolute()}\0{text}".encode()).hexdigest()
     return cache_root() / "loaded" / f"{name[:32]}.json"
+
+
+@cache
+def this_code() -> str:
+    """Changes with every edit or installation of etcdpilot. The version is not enough: all commits
+    between two releases have the same."""
+    found = [__version__]
+    for folder, folders, names in os.walk(PACKAGE):
+        folders[:] = sorted(set(folders) - {"__pycache__", "features"})
+        for path in (f"{folder}/{name}" for name in sorted(names)):
+            with suppress(OSError):
+                facts = os.stat(path)  # noqa: PTH116  # pathlib takes three times as long
+                found.append(f"{path} {facts.st_size} {facts.st_ctime_ns}")
+    return hashlib.sha256(os.fsencode("\0".join(found))).hexdigest()
 
 
 def forget_old(directory: Path) -> None:

@@ -4,6 +4,7 @@ are stable."""
 from __future__ import annotations
 
 import json
+import os
 from dataclasses import asdict, is_dataclass
 from datetime import datetime
 from enum import Enum
@@ -114,7 +115,12 @@ def plan_document(plan: Plan) -> dict[str, Any]:
 
 
 def step_document(step: Step) -> dict[str, Any]:
-    return {"step": type(step).__name__, "says": str(step)}
+    name = type(step).__name__
+    if os.environ.get("ETCDPILOT_FORMER_STEP_NAMES") == "1":
+        from etcdpilot.model.codec import FORMER_NAMES
+
+        name = next((former for former, now in FORMER_NAMES.items() if now == name), name)
+    return {"step": name, "says": str(step)}
 
 
 def membership_document(membership: Membership) -> dict[str, Any]:

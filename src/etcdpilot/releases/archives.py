@@ -180,10 +180,14 @@ def remember_published(address: str, digest: str) -> None:
 
 
 def remembered_digest(address: str) -> str:
-    """The published digest of an archive that was downloaded before. Empty if there is none, or if
-    other users can change the record."""
+    """The published digest of an archive that was downloaded before. Empty if there is none, if the
+    record is damaged, or if other users can change it."""
     note = record_path(address)
-    return note.read_text() if note.is_file() and is_trusted(note) else ""
+    try:
+        digest = note.read_text() if note.is_file() and is_trusted(note) else ""
+    except (OSError, ValueError):
+        return ""
+    return digest if re.fullmatch(r"[0-9a-f]{64}", digest) else ""
 
 
 def published_digest(address: str, patience: Patience) -> str:

@@ -55,6 +55,9 @@ class KeysHash:
         return (self.revision, self.compact_revision) == (other.revision, other.compact_revision)
 
 
+UNUSED = (("encryption", None), ("change_log", None))  # in every manifest
+
+
 @dataclass(frozen=True, slots=True)
 class Manifest:
     """The file that describes a snapshot. Unknown fields of a later format are kept, never
@@ -112,6 +115,8 @@ class Manifest:
         """One flat document; identities in hex, times in UTC, durations in seconds."""
         keys = self.hash_of_keys
         return {
+            "encryption": None,  # the file is as etcd wrote it
+            "change_log": None,  # no changes are stored after it
             **self.more,
             "format": self.format,
             "cluster": self.cluster,
@@ -171,7 +176,7 @@ class Manifest:
             proved_at=proved and moment(proved),
             # earlier releases do not say it; their `keep` applied to every backup
             scheduled=bool(fields.pop("scheduled", True)),
-            more=fields,
+            more={name: value for name, value in fields.items() if (name, value) not in UNUSED},
         )
 
 
