@@ -137,6 +137,7 @@ def apply(
     change = Change(
         "apply",
         expected=expected,
+        of_first_release=expected is not None and not files,  # later ones name the cluster file
         waived=waived(reduced_redundancy=reduced_redundancy),
     )
     chosen = select_cluster(file, state)

@@ -80,6 +80,7 @@ def build(resolved: Document) -> ClusterSpec:
         adopted=Adopted(**resolved["adopted"]) if resolved["adopted"] else None,
         consumers=consumers(resolved["consumers"]),
         auth=auth(resolved.get("auth")),
+        unset_timers=tuple(resolved["unset_timers"]),
     )
 
 
@@ -230,6 +231,7 @@ def member(section: Document) -> MemberSpec:
         zone=section["zone"],
         extra_names=tuple(section["extra_names"]),
         files=CertificateFiles(**section["files"]) if section.get("files") else None,
+        has_first_timers=section.get("has_first_timers", False),
     )
 
 

@@ -16,6 +16,7 @@ Options = dict[str, str]
 
 # On one machine, an election need not wait for a second. Shorter heartbeats keep a laptop busy.
 LOOPBACK_TIMERS = {"heartbeat-interval": "50", "election-timeout": "300"}
+SHORTEST_HEARTBEAT = "20"  # for an election timeout that is too short for the usual one
 ETCD_DEFAULT_TIMERS = {"heartbeat-interval": "100", "election-timeout": "1000"}
 LONGEST_ELECTION = 50_000  # etcd: `--election-timeout should be at most 50000ms`
 KEY = re.compile(r"[a-z][a-z0-9-]{0,99}")
@@ -27,18 +28,24 @@ def fill_options(file: schema.ClusterFile, document: Document, report: Report) -
     shared = checked(
         (file.etcd.options if file.etcd else None) or {}, ("etcd", "options"), version, report
     )
+    unset = set(LOOPBACK_TIMERS) if document["timers"] == "loopback" else set()
     for place, member in enumerate(document["members"]):
         path = ("members", place, "options")
         own = checked(file.members[place].options or {}, path, version, report)
+        given = shared | own
         member["options"] = [
-            list(pair) for pair in (our_defaults(document, version) | shared | own).items()
+            list(pair) for pair in (our_defaults(document, version, given) | given).items()
         ]
+        unset -= set(given)
+    document["unset_timers"] = sorted(unset)
     check_timers(file, document, report)
     check_combinations(file, document, report)
 
 
-def our_defaults(document: Document, version: Version | None) -> Options:
+def our_defaults(document: Document, version: Version | None, given: Options) -> Options:
     ours = dict(LOOPBACK_TIMERS) if document["timers"] == "loopback" else {}
+    if ours and int(given.get("election-timeout", 1000)) < 5 * int(ours["heartbeat-interval"]):
+        ours["heartbeat-interval"] = SHORTEST_HEARTBEAT
     # Without pre-vote, a disconnected member of etcd 3.4 raises the term with every election that
     # it tries. When it is connected again, this interrupts the others (2.7 to 3.0 s without a
     # leader, measured). Since etcd 3.5, pre-vote is the default.

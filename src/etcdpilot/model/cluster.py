@@ -300,6 +300,7 @@ class MemberSpec:
         str, ...
     ] = ()  # further names in this member's certificates, beside those of `Tls`
     files: CertificateFiles | None = None  # instead of those of `Tls`
+    has_first_timers: bool = False  # see `rendering/first_release.py`
 
     @property
     def is_static_pod(self) -> bool:
@@ -361,6 +362,7 @@ class ClusterSpec:
     consumers: tuple[ConsumerSpec, ...] = ()  # programs that use the cluster
     upkeep: UpkeepPolicy | None = None  # None: the default one
     auth: AuthSpec | None = None  # None: users and roles stay as they are
+    unset_timers: tuple[str, ...] = ()  # options that only `timers: loopback` gives a value
 
     def __post_init__(self) -> None:
         if not self.members:

@@ -12,7 +12,7 @@ from typing import Any
 
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.files import FileSpec, Text
-from etcdpilot.model.plans import Plan, PlannedStep
+from etcdpilot.model.plans import FileChange, Plan, PlannedStep
 from etcdpilot.model.steps import Step, WriteFiles
 from etcdpilot.model.upkeep_policy import AutomaticChange
 
@@ -91,13 +91,19 @@ def first_difference(saved: Plan, now: Plan) -> str:
             return f"step {number} was: {then.step}; now it would be: {today.step}"
     if len(saved.steps) != len(now.steps):
         return f"it had {len(saved.steps)} steps, and now there are {len(now.steps)}"
-    if saved.changes != now.changes:
+    if [*map(without_wording, saved.changes)] != [*map(without_wording, now.changes)]:
         return "files on the hosts have changed"
     return (
         ""
         if saved.refusals == now.refusals
         else "the reasons why it cannot be carried out have changed"
     )
+
+
+def without_wording(change: FileChange) -> tuple[object, ...]:
+    """What was found on the host. The explanation and the two titles of the diff may be worded
+    differently by another release."""
+    return (change.member, change.path, change.what == "new", change.diff.splitlines()[2:])
 
 
 def comparable(planned: PlannedStep) -> tuple[object, ...]:

@@ -225,7 +225,7 @@ CAUSES: tuple[Cause, ...] = tuple(
             REPLACE,
         ),
         (
-            r"etcdpilot does not let \S+ start: (.+?)(?:\. Without its own data|$)",
+            r"etcdpilot (?:does not let \S+ start|keeps \S+ from starting): (.+?)(?:\. Without its own data|$)",
             "{1}",
             "etcdpilot did not let the member start with this data. The reason is in the log of the member. "
             + REPLACE,

@@ -24,6 +24,8 @@ from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.sentences import listed
 from etcdpilot.planning.certificates import bundle_hash, due
 from etcdpilot.rendering.env_file import HEADER
+from etcdpilot.rendering.first_release import GUARD_SHA256
+from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.marker import is_marker, without_last_run
 from etcdpilot.rendering.member_files import initial_cluster
 from etcdpilot.rendering.options import member_options, variable
@@ -75,6 +77,8 @@ def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed:
     match file.content:
         case Text(text) if there is not None and is_marker(text):
             return attributes_differ(file, there) or without_last_run(there.text) != text
+        case Text(text) if text == GUARD and there is not None and there.sha256 == GUARD_SHA256:
+            return attributes_differ(file, there)
         case Text() as text:
             return attributes_differ(file, there) or there is None or there.sha256 != text.sha256
         case AuthorityBundle(authorities):

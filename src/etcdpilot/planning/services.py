@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator
 
 from etcdpilot.libs.identifiers import as_hex
@@ -30,6 +31,7 @@ from etcdpilot.planning.members import hand_over, leader_last, needs_binary
 from etcdpilot.rendering.member_files import initial_cluster
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.running import flag_options, options_that_differ, running_options
+from etcdpilot.rendering.unit_quoting import glob_path
 
 
 def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
@@ -190,8 +192,9 @@ def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, .
         bundle = newer_bundle(inputs, name)
     if bundle is not None:
         return "its trusted authorities have changed"
+    member = inputs.wanted.member(name)
     for file in changed:
-        if file.path.endswith(".service") and host.file(file.path) and not only_initial(file, host):
+        if file.path.endswith(".service") and needs_restart(file, member, host):
             return f"{file.path.rsplit('/', 1)[-1]} changed"
     return ""
 
@@ -208,6 +211,8 @@ def differing_options(inputs: PlanningInput, name: str, process: Process) -> tup
         options, running = comparable(wanted, options), comparable(wanted, running)
     return options_that_differ(options, running, wanted.version)
 
+
+SETTING = re.compile(r"^\s*[^#;\s]", re.MULTILINE)  # a line that is not a comment
 
 # The precision of the times of files and processes.
 SAME_MOMENT = 0.05
@@ -232,12 +237,18 @@ def is_authority(file: FileSpec) -> bool:
     )
 
 
-def only_initial(file: FileSpec, host: HostObservation) -> bool:
-    """Whether only options for a first start have changed in a unit."""
-    there = host.file(file.path)
-    if there is None or not isinstance(file.content, Text):
-        return False
-    return without_initial(there.text) == without_initial(file.content.text)
+def needs_restart(unit: FileSpec, member: MemberSpec, host: HostObservation) -> bool:
+    """Whether a changed unit would run etcd differently. Options for a first start make no
+    difference, and neither does an environment file of the user that sets nothing."""
+    there = host.file(unit.path)
+    if there is None or not isinstance(unit.content, Text):
+        return there is not None
+    before, after = without_initial(there.text), without_initial(unit.content.text)
+    if path := member.service.users_env_file:
+        theirs, line = host.file(path), f"EnvironmentFile=-{glob_path(path)}"
+        if (theirs is None or not SETTING.search(theirs.text)) and line not in before:
+            after = [each for each in after if each != line]
+    return before != after
 
 
 def without_initial(unit: str) -> list[str]:

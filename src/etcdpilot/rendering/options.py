@@ -18,6 +18,7 @@ from etcdpilot.model.cluster import (
     ServiceStyle,
     Static,
 )
+from etcdpilot.rendering.first_release import TIMERS
 from etcdpilot.rendering.security import tls_options
 
 # Names without dashes ("data-dir") with their values, in the order in which they are written.
@@ -74,6 +75,8 @@ def member_options(spec: ClusterSpec, member: MemberSpec, initial: InitialCluste
     }
     options |= bootstrap_options(spec, initial)
     options |= tls_options(spec, member)
+    if member.has_first_timers:
+        options |= TIMERS  # only for their place: the values are among the member's options
     if spec.version is not None and spec.version.line == (3, 4):
         options["logger"] = "zap"  # the default of later releases
     return options | dict(member.options)

@@ -26,6 +26,7 @@ from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning import unfinished
 from etcdpilot.planning.external import without_hosts
 from etcdpilot.planning.starting import is_housekeeping
+from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.kept_data import forget_destruction
 from etcdpilot.state.lock import locked
@@ -80,6 +81,7 @@ class Change:
     plan: Planner = operations.plan
     edit: Edit | None = None  # of the cluster file; returns its new text
     expected: Plan | None = None  # a saved plan: exactly this is carried out, or nothing
+    of_first_release: bool = False  # which has saved that plan
     waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
     lost: frozenset[str] = frozenset()  # members whose machines are gone for good
     record: Callable[[ClusterContext], None] = (
@@ -136,6 +138,8 @@ async def execute(path: Path, root: Path, change: Change, dialog: Dialog) -> Out
         if change.edit is not None:
             edited = await change.edit(CurrentFile(path, text, wanted, state))
             wanted, warnings = opening.interpret(edited, path)
+        if change.of_first_release:
+            wanted = first_release.as_it_read(wanted)
         async with (
             opening.open_cluster(wanted, state, warnings) as context,
             hosts_locked(context, change.command, without=change.lost),
@@ -240,7 +244,7 @@ async def carry_out(
         plan = await change.plan(context)
         first = first or plan
         if change.expected is not None and accepted is None:
-            require_the_same(change.expected, plan)
+            require_the_same(first_release.with_present_guard(change.expected), plan)
         new = accepted is None or not (change.asks_once or is_covered(plan, accepted))
         if new or plan.refusals:
             dialog.show_plan(plan)

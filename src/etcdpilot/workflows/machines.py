@@ -8,6 +8,7 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec, retired
+from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
 
 Machines = tuple[MemberSpec, ...]
@@ -32,6 +33,24 @@ def former_machines(wanted: ClusterSpec, state: StateFolder) -> tuple[Machines, 
         ):
             moving.append(old)
     return tuple(gone), tuple(moving)
+
+
+def with_kept_timers(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
+    """A cluster of the first release keeps its timers, unless the cluster file sets them."""
+    machines = state.machines() if wanted.unset_timers else []
+    if not machines or not all(map(has_first_timers, machines)):
+        return wanted
+    kept = [
+        name
+        for name in wanted.unset_timers
+        if all([name, first_release.TIMERS[name]] in each["options"] for each in machines)
+    ]
+    return first_release.with_its_timers(wanted, kept)
+
+
+def has_first_timers(machine: dict[str, Any]) -> bool:
+    """The first release's own records are those without `users_env_file`."""
+    return machine.get("has_first_timers") or "users_env_file" not in machine["service"]
 
 
 def note_machines(wanted: ClusterSpec, state: StateFolder, not_reached: Container[str]) -> None:

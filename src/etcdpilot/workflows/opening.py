@@ -35,7 +35,7 @@ from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
 from etcdpilot.state.directory import Identity, StateFolder, state_home
 from etcdpilot.state.schedules import apply_schedules_members
-from etcdpilot.workflows.machines import document_of, former_machines
+from etcdpilot.workflows.machines import document_of, former_machines, with_kept_timers
 
 if TYPE_CHECKING:
     from etcdpilot.applying.locking import HeldLock
@@ -89,7 +89,7 @@ async def open_cluster(
     """Closes all connections at the end."""
     state = StateFolder(state) if isinstance(state, Path) else state
     former, before = former_machines(wanted, state)
-    wanted = replace(wanted, former=former, before=before)
+    wanted = with_kept_timers(replace(wanted, former=former, before=before), state)
     hosts = hosts_of(wanted)
     try:
         written = await with_addresses_read(wanted, state, hosts)
@@ -218,13 +218,18 @@ def interpret(text: str, path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
     from etcdpilot.clusterfile.build import build, warnings_of
 
     folder = path.absolute().parent
-    resolved = cache.recall(text, folder)
-    if resolved is None:
+    try:
+        resolved = cache.recall(text, folder) or {}
+        wanted, warnings = build(resolved), warnings_of(resolved)
+    except Exception:  # there is no entry, or it is damaged in any way
+        wanted = None
+    if wanted is None:
         from etcdpilot.clusterfile.load import resolve
 
         resolved = resolve(text, str(path), str(folder))
         cache.keep(text, folder, resolved)
-    return settled_here(build(resolved)), warnings_of(resolved)
+        wanted, warnings = build(resolved), warnings_of(resolved)
+    return settled_here(wanted), warnings
 
 
 def settled_here(wanted: ClusterSpec) -> ClusterSpec:

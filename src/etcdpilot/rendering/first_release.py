@@ -1,0 +1,62 @@
+"""What the first release (commit 804df4f) wrote differently on members.
+
+Its clusters keep these things, so that an upgrade of etcdpilot restarts no member.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.files import FileSpec, Text
+from etcdpilot.rendering.guard import GUARD
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.steps import Step
+
+TIMERS = {"heartbeat-interval": "20", "election-timeout": "200"}  # of `timers: loopback`
+
+# Its guard.sh has other messages, and does the same.
+GUARD_SHA256 = "fe8565abe3832334a2dd083bf1321445c2950b5ff8b233239a87d298da8b3220"
+
+
+def with_its_timers(wanted: ClusterSpec, names: Collection[str]) -> ClusterSpec:
+    """With its values for these timers, unless etcd would refuse them together with the other
+    timer."""
+
+    def changed(member: MemberSpec) -> MemberSpec:
+        options = dict(member.options) | {name: TIMERS[name] for name in names}
+        if int(options["election-timeout"]) < 5 * int(options["heartbeat-interval"]):
+            return member
+        return replace(member, options=tuple(options.items()), has_first_timers=True)
+
+    return replace(wanted, members=tuple(map(changed, wanted.members))) if names else wanted
+
+
+def with_present_guard(plan: Plan) -> Plan:
+    """Its saved plan, with today's guard.sh in place of its own."""
+    from etcdpilot.model.steps import WriteFiles  # slow to import, and `status` needs no steps
+
+    def renewed(file: FileSpec) -> FileSpec:
+        is_guard = isinstance(file.content, Text) and file.content.sha256 == GUARD_SHA256
+        return replace(file, content=Text(GUARD)) if is_guard else file
+
+    def in_step(step: Step) -> Step:
+        if not isinstance(step, WriteFiles):
+            return step
+        files = tuple((name, tuple(map(renewed, each))) for name, each in step.files)
+        return replace(step, files=files)
+
+    return replace(plan, steps=tuple(replace(each, step=in_step(each.step)) for each in plan.steps))
+
+
+def as_it_read(wanted: ClusterSpec) -> ClusterSpec:
+    """What the cluster file meant to it, to carry out a plan that it has saved. Its units with
+    `style: flags` read no environment file."""
+    members = tuple(
+        replace(each, service=replace(each.service, users_env_file="")) for each in wanted.members
+    )
+    return with_its_timers(replace(wanted, members=members), wanted.unset_timers)
