@@ -222,6 +222,20 @@ async def test_a_host_that_stops_answering_ends_the_command_with_an_error(
     assert "lost" in failed.value.why
 
 
+async def test_a_copy_lasts_while_the_host_reads_and_fails_when_it_stops(
+    at_controller: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    slowly = "for n in $(seq 40); do head -c 1048576 >/dev/null; sleep 0.15; done; wc -c"
+    pieces = [bytes(1 << 18)] * 4 * 64
+    async with over_ssh(at_controller) as host:
+        rest = await host.shell.run("copying", slowly, stdin=pieces, patience=5)
+        assert int(rest) == 24 << 20
+        monkeypatch.setattr("etcdpilot.hosts.shell.STALLED_SECONDS", 0.5)
+        with pytest.raises(HostFailed) as failed:
+            await host.shell.run("copying", "sleep 60", stdin=pieces, patience=600)
+        assert "stalled" in failed.value.why
+
+
 async def test_a_script_that_takes_too_long_is_given_up(at_controller: Lab) -> None:
     async with over_ssh(at_controller) as host:
         with pytest.raises(HostFailed) as failed:

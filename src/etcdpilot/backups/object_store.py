@@ -8,12 +8,15 @@ was first.
 
 from __future__ import annotations
 
+import asyncio
 import re
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import Enum
+from functools import cached_property
 from pathlib import Path
 from typing import Any, assert_never
 
@@ -32,9 +35,17 @@ from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
 PART_BYTES = 8 << 20
 PARTS_AT_ONCE = 4
 RETRIES = 3
-RETRY_FOR = timedelta(seconds=30)
 CONNECT_WITHIN = timedelta(seconds=5)
-ONE_REQUEST_WITHIN = timedelta(seconds=120)  # a part of 8 MiB over a line of 0.6 Mbit/s
+ONE_REQUEST_WITHIN = timedelta(seconds=120)  # four parts at once over a line of 2.3 Mbit/s
+# obstore does not tell how much of a part was sent. So on slower lines, the smallest parts that S3
+# accepts are sent one at a time, and each that arrives counts as progress.
+SLOW_PART_BYTES = 5 << 20
+SLOW_PART_WITHIN = timedelta(minutes=10)  # 70 kbit/s
+# A download has no limit as long as bytes arrive. obstore needs a number.
+DOWNLOAD_WITHIN = timedelta(days=365)
+RECONNECT_SECONDS = 20.0  # without a byte
+STALLED_SECONDS = 60.0  # without a byte, over all connections
+PAUSE_SECONDS = 0.5  # before the next connection
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +60,27 @@ class ObjectStoreOptions:
     ca_file: Path | None = None
 
 
+@dataclass(slots=True)
+class Download:
+    """How far a download is. `size` and `etag` are known once the store has answered."""
+
+    name: str
+    done: int = 0
+    size: int | None = None
+    etag: str | None = None
+    problem: str = ""  # why the last connection ended
+    last_progress: float = field(default_factory=time.monotonic)
+
+    def note_progress(self, received: int) -> None:
+        self.done += received
+        self.last_progress = time.monotonic()
+
+    @property
+    def seconds_left(self) -> float:
+        """Until it counts as stalled."""
+        return self.last_progress + STALLED_SECONDS - time.monotonic()
+
+
 class ObjectStore:
     """A bucket, or a prefix in it."""
 
@@ -58,7 +90,12 @@ class ObjectStore:
         """SpecError if obstore is not installed, or refuses the options. Does not connect yet."""
         self.bucket, self.prefix = bucket, prefix.strip("/")
         self._obstore = _obstore()
-        self._store = self._connect(options or ObjectStoreOptions())
+        self._options = options or ObjectStoreOptions()
+        self._store = self._connect(ONE_REQUEST_WITHIN)
+
+    @cached_property
+    def _downloads(self) -> Any:
+        return self._connect(DOWNLOAD_WITHIN)
 
     @property
     def url(self) -> str:
@@ -78,32 +115,76 @@ class ObjectStore:
                     f"{name} already exists in {self.url}.",
                     why="Existing backups are never overwritten.",
                 )
-            await self._obstore.put_async(
-                self._store,
-                name,
-                path,
-                chunk_size=PART_BYTES,
-                max_concurrency=PARTS_AT_ONCE,
-                use_multipart=True,
-            )
+            try:
+                await self._upload(self._store, name, path, PART_BYTES, PARTS_AT_ONCE)
+            except (self._obstore.exceptions.BaseError, OSError) as error:
+                if judge(error)[0] is not S3Trouble.TOO_SLOW:
+                    raise
+                # This also fails if the store has stopped answering, which ends the upload.
+                if not await self._is_there(name):
+                    slow = self._connect(SLOW_PART_WITHIN)
+                    await self._upload(slow, name, path, SLOW_PART_BYTES, 1)
+
+    async def _upload(self, store: Any, name: str, path: Path, part: int, at_once: int) -> None:
+        await self._obstore.put_async(
+            store, name, path, chunk_size=part, max_concurrency=at_once, use_multipart=True
+        )
 
     async def replace(self, name: str, content: bytes) -> None:
         async with self._failures(f"write {require_name(name)}"):
             await self._obstore.put_async(self._store, name, content)
 
     async def get(self, name: str) -> AsyncIterator[bytes]:
-        async with self._failures(f"read {require_name(name)}"):
-            answer = await self._obstore.get_async(self._store, name)
-            left = int(answer.meta["size"])
-            async for chunk in answer.stream(min_chunk_size=CHUNK):
-                left -= len(chunk)
-                yield bytes(chunk)
-            if left:
-                raise StoreFailed(
-                    self.url,
-                    f"The download of {name} ended {left} bytes too early.",
-                    remedy="Run this again.",
-                )
+        """Lasts as long as bytes arrive, and continues after a broken or silent connection."""
+        download, waiting = Download(require_name(name)), bytearray()
+        async with self._failures(f"read {name}"):
+            while download.done != download.size:
+                try:
+                    async for piece in self._rest_of(download):
+                        waiting += piece
+                        if len(waiting) >= CHUNK:
+                            yield bytes(waiting)
+                            waiting.clear()
+                        download.note_progress(len(piece))
+                    download.problem = "The store ended the answer too early."
+                except TimeoutError:
+                    download.problem = "The store sent nothing."
+                except (self._obstore.exceptions.BaseError, OSError) as error:
+                    trouble, download.problem = judge(error)
+                    if download.size is None or trouble not in PASSING:
+                        raise
+                if download.done != download.size:
+                    await self._pause_or_give_up(download)
+        if waiting:
+            yield bytes(waiting)
+
+    async def _rest_of(self, download: Download) -> AsyncIterator[Any]:
+        """Over one connection. The ETag makes sure that all pieces are of the same file."""
+        options: dict[str, Any] = {"if_match": download.etag} if download.etag else {}
+        if download.done:
+            options["range"] = {"offset": download.done}
+        async with asyncio.timeout(download.seconds_left):
+            answer = await self._obstore.get_async(self._downloads, download.name, options=options)
+        download.size, download.etag = int(answer.meta["size"]), answer.meta["e_tag"]
+        pieces = aiter(answer.stream(min_chunk_size=1))
+        while True:
+            async with asyncio.timeout(min(RECONNECT_SECONDS, download.seconds_left)):
+                piece = await anext(pieces, None)
+            if piece is None:
+                return
+            yield piece
+
+    async def _pause_or_give_up(self, download: Download) -> None:
+        if download.seconds_left > PAUSE_SECONDS:
+            await asyncio.sleep(PAUSE_SECONDS)
+            return
+        where = f" after {download.done} of {download.size} bytes" if download.size else ""
+        raise StoreFailed(
+            self.url,
+            f"The download of {download.name} from {self.url} stalled{where}.",
+            why=f"No data arrived for {STALLED_SECONDS:.0f} s. {download.problem}",
+            remedy=CONNECTION,
+        )
 
     async def list(self, prefix: str = "") -> tuple[StoredFile, ...]:
         folder = prefix.rpartition("/")[0]
@@ -134,14 +215,15 @@ class ObjectStore:
             return False
         return True
 
-    def _connect(self, options: ObjectStoreOptions) -> Any:
+    def _connect(self, limit: timedelta) -> Any:
+        """`limit`: for each request. One that breaks is repeated, one that reaches it is not."""
         try:
             return self._obstore.store.S3Store(
                 self.bucket,
                 prefix=self.prefix or None,
-                config=_config(options),
-                client_options=_client_options(options),
-                retry_config={"max_retries": RETRIES, "retry_timeout": RETRY_FOR},
+                config=_config(self._options),
+                client_options=_client_options(self._options, limit),
+                retry_config={"max_retries": RETRIES, "retry_timeout": limit},
             )
         except (self._obstore.exceptions.BaseError, OSError, ValueError) as error:
             raise SpecError(
@@ -188,6 +270,12 @@ class ObjectStore:
                 )
             case S3Trouble.NOT_THERE:
                 return NotThere(self.url, what, why="The file does not exist.")
+            case S3Trouble.CHANGED:
+                why = "The file was replaced while it was read."
+                return StoreFailed(self.url, what, why=why, remedy="Run this again.")
+            case S3Trouble.TOO_SLOW:
+                why = f"The store does not answer, or the transfer has stalled: {reason}"
+                return StoreFailed(self.url, what, why=why, remedy=REACHABLE)
             case S3Trouble.OTHER:
                 return StoreFailed(self.url, what, why=reason, remedy=REACHABLE)
             case _:
@@ -197,6 +285,7 @@ class ObjectStore:
 CREDENTIALS = (
     "Check the access key and its secret. They need permission to read, write and list this bucket."
 )
+CONNECTION = "Check the store and the connection to it, then run this again."
 REACHABLE = "Run this again when the store answers. Incomplete files do not count as backups."
 
 
@@ -211,8 +300,8 @@ def _config(options: ObjectStoreOptions) -> dict[str, str]:
     return {name: value for name, value in given.items() if value}
 
 
-def _client_options(options: ObjectStoreOptions) -> dict[str, Any]:
-    client: dict[str, Any] = {"connect_timeout": CONNECT_WITHIN, "timeout": ONE_REQUEST_WITHIN}
+def _client_options(options: ObjectStoreOptions, limit: timedelta) -> dict[str, Any]:
+    client: dict[str, Any] = {"connect_timeout": CONNECT_WITHIN, "timeout": limit}
     if options.endpoint.startswith("http://"):
         client["allow_http"] = True
     if options.ca_file:
@@ -242,8 +331,13 @@ class S3Trouble(Enum):
     NO_BUCKET = "no bucket"
     NOT_THERE = "not there"
     TAKEN = "taken"
+    CHANGED = "changed"
+    TOO_SLOW = "too slow"
     OTHER = "other"  # mostly: no connection
 
+
+PASSING = (S3Trouble.TOO_SLOW, S3Trouble.OTHER)
+TIMED_OUT = re.compile(r"\bTimedOut\b|\bkind: Timeout\b|<Code>RequestTimeout</Code>")
 
 CODE = re.compile(r"<Code>(\w+)</Code>")
 MESSAGE = re.compile(r"<Message>([^<]+)</Message>")
@@ -256,7 +350,10 @@ def judge(error: Exception) -> tuple[S3Trouble, str]:
     """The kind of failure, and a sentence with the reason."""
     text = str(error)
     code = _first(CODE, text)
-    return _kind(type(error).__name__, code), _reason(text)
+    kind = _kind(type(error).__name__, code)
+    if kind is S3Trouble.OTHER and TIMED_OUT.search(text):
+        return S3Trouble.TOO_SLOW, "a request timed out."
+    return kind, _reason(text)
 
 
 def _kind(name: str, code: str) -> S3Trouble:
@@ -273,6 +370,8 @@ def _kind(name: str, code: str) -> S3Trouble:
             | "InvalidToken"
         ):
             return S3Trouble.REFUSED
+        case "PreconditionError", _:
+            return S3Trouble.CHANGED
         case "AlreadyExistsError", _:
             return S3Trouble.TAKEN
         case (("NotFoundError" | "FileNotFoundError"), _):

@@ -18,7 +18,7 @@ from etcdpilot.hosts.data import mark_beside
 from etcdpilot.hosts.interface import Restoration
 from etcdpilot.hosts.write import GO_TO, MAKE_USER
 
-PREPARE_SECONDS = 3600.0  # 8 GB over a slow line
+PREPARE_SECONDS = 3600.0  # for 8 GB, after the snapshot was sent
 PROGRAMS = ("etcdutl", "etcdctl")
 LOG_BYTES = 64 << 20  # etcd allocates a log of this size
 MARGIN = 16 << 20

@@ -19,8 +19,13 @@ from etcdpilot.model.locks import printable
 CHANNELS = 7  # and one waiting shell; sshd's MaxSessions is 10 by default
 CHANNEL_SECONDS = 5.0
 PATIENCE = 60.0
+STALLED_SECONDS = 120.0  # for one piece of a script's input
 PIECE = 1 << 20
 MOST_PRINTED = 64 << 20  # by one script; a host that was taken over may never stop
+
+
+class Stalled(Exception):
+    """The host does not read the input of a script any more."""
 
 
 class Shell:
@@ -65,8 +70,9 @@ class Shell:
     ) -> bytes:
         """The output of the script. `doing` completes "failed while …" in errors.
 
-        HostFailed if the script fails, takes longer than `patience` seconds, or the connection is
-        lost. LockLost if the script changes something, and another etcdpilot has taken the lock.
+        HostFailed if the script fails, takes longer than `patience` seconds after its input was
+        sent, or the connection is lost. Sending lasts as long as the host accepts more. LockLost if
+        the script changes something, and another etcdpilot has taken the lock.
         """
         if changes and self.lock is not None:
             await self.lock.require()
@@ -76,7 +82,7 @@ class Shell:
         async with self._channels, self._blamed(doing, patience):
             process = await self._begin(script, *arguments)
             try:
-                printed = await asyncio.wait_for(converse(process, stdin), patience)
+                printed = await converse(process, stdin, patience)
             finally:
                 process.close()
         self._judge(doing, printed)
@@ -123,7 +129,7 @@ class Shell:
             finally:
                 async with self._blamed(doing, PATIENCE):
                     try:
-                        printed = await asyncio.wait_for(converse(process, ()), PATIENCE)
+                        printed = await converse(process, (), PATIENCE)
                     finally:
                         process.close()
                 self._judge(doing, printed)
@@ -154,6 +160,12 @@ class Shell:
     async def _blamed(self, doing: str, patience: float) -> AsyncIterator[None]:
         try:
             yield
+        except Stalled as error:
+            raise self._failed(
+                doing,
+                f"The transfer stalled: the host accepted no more data for {STALLED_SECONDS:.0f} s.",
+                "Check the host and the connection to it, then run the same etcdpilot command again.",
+            ) from error
         except TimeoutError as error:
             raise self._failed(
                 doing,
@@ -212,8 +224,8 @@ class Printed:
         self.out, self.err, self.status, self.ended = out, err, status, ended
 
 
-async def converse(process: Process, stdin: Iterable[bytes]) -> Printed:
-    """Write its input and read both outputs, until it ends."""
+async def converse(process: Process, stdin: Iterable[bytes], patience: float) -> Printed:
+    """Write its input and read both outputs. It must end `patience` seconds after its input."""
     # If the connection is lost, both raise. An error that is not retrieved would print a traceback.
     reading = asyncio.gather(
         read_all(process.stdout), read_all(process.stderr), return_exceptions=True
@@ -221,14 +233,17 @@ async def converse(process: Process, stdin: Iterable[bytes]) -> Printed:
     try:
         await feed(process, stdin)
         process.stdin.write_eof()
-        out, err = await reading
+        deadline = asyncio.get_running_loop().time() + patience
+        async with asyncio.timeout_at(deadline):
+            out, err = await reading
     finally:
         reading.cancel()
     if isinstance(out, BaseException):
         raise out
     if isinstance(err, BaseException):
         raise err
-    await process.wait_closed()
+    async with asyncio.timeout_at(deadline):
+        await process.wait_closed()
     signal = process.exit_signal
     return Printed(
         out,
@@ -252,7 +267,10 @@ async def feed(process: Process, stdin: Iterable[bytes]) -> None:
     try:
         for piece in stdin:
             process.stdin.write(piece)
-            await process.stdin.drain()
+            async with asyncio.timeout(STALLED_SECONDS):
+                await process.stdin.drain()
+    except TimeoutError:
+        raise Stalled from None
     except (BrokenPipeError, ConnectionResetError):
         return  # the caller reads why it has ended
 

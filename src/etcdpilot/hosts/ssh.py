@@ -28,7 +28,7 @@ from etcdpilot.model.progress import Progress, reported
 LOOK_SECONDS = 30.0
 RELEASE_SECONDS = 5.0  # a lock that cannot be released expires by itself
 NEVER = 10**9  # seconds
-INSTALL_SECONDS = 600.0  # 60 MB over a slow line
+INSTALL_SECONDS = 600.0  # after the last byte was sent
 MOVE_SECONDS = 1800.0  # 8 GiB to another disk
 # Longer than the 90 s after which systemd kills a service that does not stop.
 STOP_SECONDS = 120.0

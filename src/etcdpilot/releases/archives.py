@@ -4,11 +4,13 @@ it."""
 from __future__ import annotations
 
 import hashlib
+import http.client
 import lzma
 import re
 import shutil
 import tarfile
 import tempfile
+import time
 import urllib.error
 import urllib.request
 import zipfile
@@ -30,7 +32,10 @@ from etcdpilot.releases.local_binaries import PROGRAMS, cache_root
 from etcdpilot.releases.waiting import Patience, first_answer, patient
 
 OFFICIAL = "https://github.com/etcd-io/etcd/releases/download/v{version}/etcd-v{version}-linux-{arch}.tar.gz"
-SECONDS = 60
+SECONDS = 60  # without a byte
+RECONNECTS = 2  # in a row that bring nothing new
+PAUSE_SECONDS = 1.0
+BROKEN = (OSError, http.client.HTTPException)
 LARGEST = 400 * 1024 * 1024  # of one program; those of releases have 25 MB
 PIECE = 1024 * 1024
 SUMS = "SHA256SUMS"
@@ -83,7 +88,7 @@ def fetch(address: str, to: Path, patience: Patience, what: str = "") -> None:
     try:
         stream = open_address(address) if local_path(address) else open_remote(address, patience)
         with stream, to.open("wb") as file:
-            copy(stream, file, what)
+            copy(address, stream, file, what)
     except (OSError, ValueError) as error:
         raise not_fetched(address, error) from error
 
@@ -98,21 +103,60 @@ def open_remote(address: str, patience: Patience) -> IO[bytes]:
     return stream
 
 
-def copy(stream: IO[bytes], file: IO[bytes], what: str) -> None:
-    headers = getattr(stream, "headers", None)
-    total = int(headers.get("Content-Length") or 0) if headers else 0
-    done = 0
+def copy(address: str, stream: IO[bytes], file: IO[bytes], what: str) -> None:
+    """Lasts as long as bytes arrive. After a broken or silent connection, it asks for the rest."""
+    total = int(header(stream, "Content-Length") or 0)
+    furthest = fruitless = 0
     try:
-        while piece := stream.read(PIECE):
-            file.write(piece)
-            done += len(piece)
-            if what:
-                report(Progress(what, done, total))
+        problem = receive(stream, file, Progress(what, 0, total))
+        while problem:
+            fruitless = 0 if file.tell() > furthest else fruitless + 1
+            furthest = max(furthest, file.tell())
+            if fruitless >= RECONNECTS or local_path(address):
+                of = f" of {total}" if total else ""
+                raise OSError(f"the download stopped after {furthest}{of} bytes: {problem}")
+            time.sleep(fruitless * PAUSE_SECONDS)
+            problem = resume(address, file, Progress(what, 0, total))
     finally:
         if what:
             report(None)
-    if done < total:
-        raise OSError(f"the connection ended after {done} of {total} bytes")
+
+
+def resume(address: str, file: IO[bytes], progress: Progress) -> str:
+    """As `receive`, over a new connection. The digest shows later whether the pieces fit."""
+    try:
+        stream = open_address(address, start=file.tell())
+    except BROKEN as error:
+        return reason_of(error)
+    with stream:
+        if not header(stream, "Content-Range").startswith(f"bytes {file.tell()}-"):
+            file.seek(0)  # the server sends the whole file
+            file.truncate()
+        return receive(stream, file, progress)
+
+
+def receive(stream: Any, file: IO[bytes], progress: Progress) -> str:
+    """Append the stream to the file. Returns why it ended too early; empty if it did not."""
+    while True:
+        try:
+            piece = stream.read1(PIECE)
+        except BROKEN as error:
+            return reason_of(error)
+        if not piece:
+            return "the connection ended" if file.tell() < progress.total else ""
+        file.write(piece)
+        if progress.what:
+            report(Progress(progress.what, file.tell(), progress.total))
+
+
+def reason_of(error: Exception) -> str:
+    reason = error.reason if isinstance(error, urllib.error.URLError) else error
+    return f"no data arrived for {SECONDS} s" if isinstance(reason, TimeoutError) else str(reason)
+
+
+def header(stream: IO[bytes], name: str) -> str:
+    """Empty if there is none, as with a file of this machine."""
+    return str(getattr(stream, "headers", {}).get(name) or "")
 
 
 def not_fetched(address: str, error: Exception) -> SpecError:
@@ -130,10 +174,11 @@ def not_fetched(address: str, error: Exception) -> SpecError:
     )
 
 
-def open_address(address: str) -> IO[bytes]:
+def open_address(address: str, start: int = 0) -> IO[bytes]:
     if "://" not in address:
         return Path(address).open("rb")
-    return urllib.request.build_opener(OnlyHttpsRedirects).open(address, timeout=SECONDS)  # type: ignore[no-any-return]
+    request = Request(address, headers={"Range": f"bytes={start}-"} if start else {})
+    return urllib.request.build_opener(OnlyHttpsRedirects).open(request, timeout=SECONDS)  # type: ignore[no-any-return]
 
 
 class OnlyHttpsRedirects(urllib.request.HTTPRedirectHandler):

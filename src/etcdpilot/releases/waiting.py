@@ -95,11 +95,13 @@ def run_program(
 ) -> subprocess.CompletedProcess[str]:
     """Run a program that downloads or builds something, and report how much it has `received`.
 
-    With `patience`, raises TimeoutError if nothing arrives in that time. The program never
-    continues after this returns or raises.
+    Raises TimeoutError after `timeout` seconds in which it has received nothing more. With
+    `patience`, the first bytes must arrive in that time. The program never continues after this
+    returns or raises.
     """
     limit = patience.limit() if patience else timeout
-    begun = time.monotonic()
+    begun = last_progress = time.monotonic()
+    before = 0
     with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
         running = subprocess.Popen(
             words,
@@ -114,8 +116,11 @@ def run_program(
                 waited, done = time.monotonic() - begun, received()
                 if patience and not done and waited > limit:
                     raise patience.spent(limit)
-                if waited > timeout:
-                    raise TimeoutError(f"`{words[0]}` did not end within {timeout:.0f} s")
+                if done != before:
+                    before, last_progress = done, time.monotonic()
+                if time.monotonic() - last_progress > timeout:
+                    how = "received nothing more for" if done else "did not end within"
+                    raise TimeoutError(f"`{words[0]}` {how} {timeout:.0f} s")
                 if what:
                     report(Progress(what if done or not patience else LOOKING, done))
                 time.sleep(TICK)

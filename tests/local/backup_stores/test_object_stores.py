@@ -111,8 +111,9 @@ async def test_a_connection_cut_in_the_middle_of_an_upload_leaves_no_backup(
 
 @needs_s3
 async def test_a_connection_cut_in_the_middle_of_a_download_is_never_a_short_file(
-    s3: S3Server, big: Path
+    s3: S3Server, big: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("etcdpilot.backups.object_store.STALLED_SECONDS", 2)
     await s3.store("backups", "cut-download").put_file("prod/big.db", big)
     async with ProxyWithByteLimit(s3.endpoint, BIG // 2) as endpoint:
         cut = s3.store("backups", "cut-download", endpoint=endpoint)
