@@ -26,8 +26,10 @@ FILES = (
     "etcdpilot/model/__init__.py",
     "etcdpilot/model/answers.py",
     "etcdpilot/model/errors.py",
+    "etcdpilot/model/learners.py",
     "etcdpilot/model/sentences.py",
     "etcdpilot/model/unreachable.py",
+    "etcdpilot/model/versions.py",
 )
 NEEDS = ("grpcio", "protobuf")
 SUMMARY = (

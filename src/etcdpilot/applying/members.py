@@ -12,6 +12,7 @@ from etcdpilot.applying.waits import answers
 from etcdpilot.etcd.cluster import Cluster
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import NotYet, Rejected, UnknownOutcome
+from etcdpilot.etcd.learners import added_as_voter
 from etcdpilot.model.answers import MemberEntry, MemberStatus
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
@@ -44,6 +45,10 @@ async def add_learner(step: AddLearner, context: StepContext) -> AsyncIterator[s
         if "unhealthy cluster" in why:
             why = "all members must have been connected for 5 seconds"
         yield f"waiting until etcd accepts another member: {why}"
+    # The answer to the request may have been lost, and with it the client's own check.
+    for entry in await entries(context.connection):
+        if set(entry.peer_urls) & set(step.peer_urls) and not (entry.is_learner or entry.name):
+            raise added_as_voter(entry.id)
 
 
 async def change_list(

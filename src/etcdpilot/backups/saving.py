@@ -34,12 +34,14 @@ from etcdpilot.observing.clock import Clock
 
 @dataclass(frozen=True, slots=True)
 class Saved:
-    """A new backup. `where`: its URL or path. `fresh`: False if the same backup already existed."""
+    """A new backup. `where`: its URL or path. `fresh`: False if the same backup already existed.
+    `warnings`: what the cluster has, and the backup does not."""
 
     manifest: Manifest
     where: str
     notes: tuple[str, ...] = ()
     fresh: bool = True
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

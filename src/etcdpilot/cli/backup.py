@@ -41,7 +41,6 @@ from etcdpilot.libs.snapshot.values import (
     Verdict,
 )
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.restoring import V2_IS_MISSING
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import note_scheduled_run
 
@@ -92,8 +91,8 @@ def save(
     click.echo(
         documents.dump(views.saved_document(saved)) if output == "json" else views.saved_text(saved)
     )
-    if isinstance(chosen, SelectedCluster) and chosen.wanted.serves_v2:
-        click.echo(f"! {V2_IS_MISSING} Back up the v2 keys separately.", err=True)
+    for warning in saved.warnings:
+        click.echo(f"! {warning}", err=True)
     if scheduled and chosen.state is not None:
         note_scheduled_run(StateFolder(chosen.state))
         if target is not None:

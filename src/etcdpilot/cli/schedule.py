@@ -34,6 +34,7 @@ from etcdpilot.console.text import clean, mark
 from etcdpilot.files.permissions import find_weakness, own_code, user_name
 from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.restoring import V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import (
     has_timer,
@@ -227,6 +228,8 @@ def install_on_members(
             "regularly, for example with cron:\n"
             "    etcdpilot backup collect --prune"
         )
+        if chosen.wanted.serves_v2:
+            click.echo(f"! {V2_IS_NOT_SAVED}", err=True)
 
 
 def remove_schedule(chosen: SelectedCluster, unit: str, *, yes: bool = False) -> None:
@@ -476,4 +479,6 @@ async def collect_all(where: BackupLocation, *, quiet: bool) -> tuple[list[Any],
                 )
             if not quiet:
                 click.echo(text)
+    for warning in dict.fromkeys(warning for each in kept for warning in each.warnings):
+        click.echo(f"! {warning}", err=True)
     return kept, failed

@@ -20,6 +20,8 @@ from etcdpilot.console.suggestions import completed, say
 from etcdpilot.model.cluster import HostKind, MemberSpec
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.users import ROOT
+from etcdpilot.model.v2_api import OFF_BY_DEFAULT
+from etcdpilot.model.versions import Version
 from etcdpilot.releases.etcdctl import (
     EtcdctlConnection,
     environment_for,
@@ -59,7 +61,9 @@ def ctl(file: str | None, state: str | None, arguments: tuple[str, ...]) -> None
         import asyncio
 
         target = replace(target, endpoints=asyncio.run(best_endpoint(chosen)))
-    settings = leave_to_user(client_environment(target, use_v2=use_v2), arguments)
+    settings = leave_to_user(
+        client_environment(target, chosen.wanted.version, use_v2=use_v2), arguments
+    )
     settings |= root_login(chosen, arguments)
     # The process itself becomes etcdctl: its input, output and exit code are etcdctl's own.
     os.execve(tool, [tool, *arguments], {**variables, **settings})
@@ -123,13 +127,15 @@ async def best_endpoint(chosen: SelectedCluster) -> tuple[str, ...]:
         return first_client_url(context.wanted.member(await choose_source(context.connection)))
 
 
-def client_environment(target: EtcdctlConnection, *, use_v2: bool) -> dict[str, str]:
-    """The variables for etcdctl. Version 3 of the API is the default, and etcdctl 3.6 and later
-    warn about its variable, so it is left out."""
+def client_environment(
+    target: EtcdctlConnection, release: Version | None, *, use_v2: bool
+) -> dict[str, str]:
+    """The variables for etcdctl. Since 3.4, version 3 of the API is the default. etcdctl 3.6 and
+    later warn about its variable, so it is left out."""
     found = environment_for(target, use_v2=use_v2)
-    return (
-        found if use_v2 else {name: value for name, value in found.items() if name != "ETCDCTL_API"}
-    )
+    if use_v2 or (release is not None and release.line < OFF_BY_DEFAULT):
+        return found
+    return {name: value for name, value in found.items() if name != "ETCDCTL_API"}
 
 
 def reached_through_ssh(chosen: SelectedCluster) -> bool:
@@ -164,7 +170,10 @@ async def run_through_hosts(
             require_loopback_named(chosen)
         state = chosen.state.absolute() if chosen.wanted.encrypted else None
         settings = leave_to_user(
-            client_environment(EtcdctlConnection(tuple(urls), state), use_v2=use_v2), argv[1:]
+            client_environment(
+                EtcdctlConnection(tuple(urls), state), chosen.wanted.version, use_v2=use_v2
+            ),
+            argv[1:],
         )
         settings |= root_login(chosen, argv[1:])
         child = await asyncio.create_subprocess_exec(*argv, env={**variables, **settings})

@@ -172,6 +172,18 @@ def set_source_directory(
     return _edited(text, set_key(text, source, "directory", directory), wanted, file_name, folder)
 
 
+def set_option(
+    text: str, name: str, setting: Setting, *, file_name: str = "cluster.yaml", folder: str = "."
+) -> str:
+    """The file with this option of etcd under etcd.options, which is added if there is none."""
+
+    def wanted(value: Any) -> None:
+        value["etcd"]["options"] = (value["etcd"].get("options") or {}) | {name: _as_read(setting)}
+
+    new = with_value(text, ("etcd", "options", name), setting)
+    return _edited(text, new, wanted, file_name, folder)
+
+
 def set_backup(
     text: str,
     settings: Mapping[str, Setting],

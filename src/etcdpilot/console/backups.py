@@ -50,6 +50,7 @@ def saved_document(saved: Saved) -> dict[str, Any]:
         "where": saved.where,
         "fresh": saved.fresh,
         "notes": list(saved.notes),
+        "warnings": list(saved.warnings),
         "manifest": saved.manifest.to_json(),
     }
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from textwrap import indent
 
 from etcdpilot.console.text import clean, columns, mark, marked, size, wrapped
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.health import Health
+from etcdpilot.model.learners import without_learners
 from etcdpilot.model.membership import MemberState, Quorum
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.status import Backups, MemberRow, Status
+from etcdpilot.model.upgrade_first import UpgradeFirst, workable
 
 
 def quorum_text(quorum: Quorum) -> str:
@@ -80,13 +83,13 @@ def suggested_commands(status: Status, wanted: ClusterSpec) -> list[str]:
     lines = [f"  If the {machines} {'runs' if one else 'run'}, start etcd there:  etcdpilot apply"]
     if not status.quorum.holds:
         return [*lines, "  If most machines are gone for good:  etcdpilot recover quorum"]
-    return [
-        *lines,
-        *(
-            f"  If the machine of {name} is gone for good:\n      etcdpilot member replace {name} --host HOST"
-            for name in down
-        ),
-    ]
+    oldest = without_learners(row.version for row in status.members)
+    first = UpgradeFirst.of(wanted, oldest) if oldest else None
+    replacing = (
+        f"If the machine of {name} is gone for good:\n    etcdpilot member replace {name} --host HOST"
+        for name in down
+    )
+    return [*lines, *(indent(workable(each, first), "  ") for each in replacing)]
 
 
 def backups_text(backups: Backups) -> str:

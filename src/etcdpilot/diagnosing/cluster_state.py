@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from dataclasses import replace
 from enum import Enum
 from typing import TYPE_CHECKING
 
@@ -11,7 +13,9 @@ from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence, MemberMetr
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.handshakes import HandshakeOutcome
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.learners import without_learners
 from etcdpilot.model.membership import Quorum
+from etcdpilot.model.upgrade_first import UpgradeFirst, workable
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans import Refusal
@@ -155,6 +159,28 @@ def refusal_finding(refusal: Refusal) -> Finding:
 def command(evidence: ClusterEvidence, words: str) -> str:
     """A command of etcdpilot for this cluster, to be copied."""
     return f"etcdpilot {words} {evidence.options}".rstrip()
+
+
+def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
+    """None if the cluster has learners, as far as is known."""
+    members = members_of(evidence)
+    oldest = without_learners(
+        each.status.value.version for each in members if isinstance(each.status, Known)
+    )
+    if oldest is None:
+        return None
+    return UpgradeFirst(
+        oldest,
+        evidence.managed,
+        needs_directory=evidence.desired is not None and evidence.desired.needs_directory,
+        options=evidence.options,
+    )
+
+
+def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Rules advise new members whatever the release is. Before 3.4, an upgrade comes first."""
+    first = upgrade_first(evidence)
+    return [replace(each, remedy=workable(each.remedy, first)) for each in findings]
 
 
 def replacing(evidence: ClusterEvidence, name: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from etcdpilot.diagnosing import data, identity, membership
+from etcdpilot.diagnosing.cluster_state import with_workable_advice
 from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -28,7 +29,7 @@ def worst_at_a_glance(status: Status, now: datetime, *, managed: bool) -> Findin
     if status.observed is None or not status.quorum.holds:
         return None
     evidence = evidence_of(status, status.observed, now, managed=managed)
-    found = [finding for rule in RULES for finding in rule(evidence)]
+    found = with_workable_advice((each for rule in RULES for each in rule(evidence)), evidence)
     problems = [finding for finding in found if finding.severity is not Severity.INFO]
     return min(problems, key=lambda finding: finding.severity.rank, default=None)
 

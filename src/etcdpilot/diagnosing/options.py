@@ -11,6 +11,8 @@ from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import quoted
+from etcdpilot.model.v2_api import ENABLE_V2, serves_v2
+from etcdpilot.model.versions import Version
 from etcdpilot.rendering.running import flag_options, running_options
 
 REMOVE = "Remove the option from the service or manifest of the member, then restart the member."
@@ -176,13 +178,14 @@ def different_timers(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def v2_api(evidence: ClusterEvidence) -> Iterator[Finding]:
+    releases = {name: each.version for name, each in statuses_of(evidence).items()}
     for name, options in options_of(evidence).items():
-        if is_on(options, "enable-v2"):
+        if serves_v2(options, Version.parse(releases[name]) if name in releases else None):
             yield Finding(
                 "VER-004",
                 Severity.WARNING,
                 name,
-                "The member serves the v2 API (`--enable-v2`).",
+                f"The member serves the v2 API ({'`--enable-v2`' if ENABLE_V2 in options else 'the default up to 3.3'}).",
                 "etcd 3.6 does not have it, and does not start on data that was written through it.",
                 "Move programs that still use it to the v3 API before the upgrade to 3.6.",
             )

@@ -16,6 +16,7 @@ from etcdpilot.diagnosing import (
     speed,
     versions,
 )
+from etcdpilot.diagnosing.cluster_state import with_workable_advice
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding
 
@@ -55,4 +56,6 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         found = [*evidence.findings, *found_by(RULES, evidence)]
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
-    return tuple(sorted(shown, key=lambda finding: finding.severity.rank))
+    return tuple(
+        sorted(with_workable_advice(shown, evidence), key=lambda finding: finding.severity.rank)
+    )

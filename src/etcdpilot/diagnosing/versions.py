@@ -5,11 +5,18 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, command, members_of, metrics_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import (
+    CLUSTER,
+    command,
+    members_of,
+    metrics_of,
+    statuses_of,
+    upgrade_first,
+)
 from etcdpilot.diagnosing.thresholds import UNFINISHED_UPGRADE
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.releases import ENDED, KNOWN_BAD, RECOMMENDED, flaws_of
+from etcdpilot.model.releases import ENDED, KNOWN_BAD, OLDEST_LINE, RECOMMENDED, flaws_of
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.versions import Version
 
@@ -68,6 +75,21 @@ def ended(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
 
 
+def unsupported(evidence: ClusterEvidence) -> Iterator[Finding]:
+    first = upgrade_first(evidence)
+    for version, names in versions_of(evidence).items():
+        if first is not None and version.line < OLDEST_LINE:
+            yield Finding(
+                "VER-005",
+                Severity.WARNING,
+                listed(tuple(names)),
+                f"etcd {version.major}.{version.minor} is no longer maintained.",
+                "Bugs and security holes are not fixed. It has no learners, so etcdpilot can neither add nor replace a "
+                "member. From 3.4 on, the v2 API is off unless enable-v2 is set.",
+                "\n".join(("Upgrade one minor release at a time:", *first.upgrade())),
+            )
+
+
 def unfinished_upgrade(evidence: ClusterEvidence) -> Iterator[Finding]:
     found = versions_of(evidence)
     lines = {version.line for version in found}
@@ -90,4 +112,4 @@ def unfinished_upgrade(evidence: ClusterEvidence) -> Iterator[Finding]:
     )
 
 
-RULES = (unfinished_upgrade, flaws, ended)
+RULES = (unfinished_upgrade, flaws, ended, unsupported)

@@ -46,7 +46,7 @@ class Client(core.Client, Kv):
         timeout: float = TIMEOUT_SECONDS,
     ) -> None:
         super().__init__(endpoints, tls, user=user, password=password, timeout=timeout)
-        self._calls.members = JoinedMembers(self._connections, self._calls)
+        self._calls.members = JoinedMembers(self._calls)
 
     def lock(
         self, name: str, *, ttl: int = 10, wait: float | None = None, value: str | bytes = ""

@@ -124,6 +124,12 @@ class Calls:
         pinned.pinned = True
         return pinned
 
+    def without_login(self, endpoint: Endpoint, timeout: float) -> Calls:
+        """Calls to this endpoint only, which send neither a password nor a token."""
+        alone = Calls(self._connections, (endpoint,), None, timeout)
+        alone.pinned = True
+        return alone
+
     def beside(self) -> Calls:
         """The same endpoints and token, but with a preference of its own: what fails there does
         not lead other calls away from an endpoint that answers them."""

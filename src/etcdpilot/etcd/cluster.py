@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import reading
 from etcdpilot.etcd.calls import Part
+from etcdpilot.etcd.learners import require_learners, withdraw_voter
 from etcdpilot.etcd.methods import (
     MEMBER_ADD,
     MEMBER_LIST,
@@ -41,8 +42,14 @@ class Cluster(Part):
     async def add(
         self, peer_urls: Iterable[str], *, learner: bool = False, timeout: float | None = None
     ) -> MemberAdded:
+        """With `learner`, raises Unsupported if a member runs etcd before 3.4, which would add a
+        voter instead."""
         request = pb.MemberAddRequest(peer_urls=peer_urls, is_learner=learner)
+        if learner:
+            await require_learners(self._calls, timeout)
         answer = await self._calls.unary(MEMBER_ADD, request, timeout)
+        if learner and not answer.member.is_learner:
+            await withdraw_voter(self._calls, answer.member.id, timeout)
         return MemberAdded(
             reading.header(answer.header),
             reading.member(answer.member),
@@ -52,7 +59,10 @@ class Cluster(Part):
     async def add_learner(
         self, peer_urls: Iterable[str], *, timeout: float | None = None
     ) -> MemberAdded:
-        """Add a member without a vote. It does not count for quorum while it copies the log."""
+        """Add a member without a vote. It does not count for quorum while it copies the log.
+
+        Raises Unsupported if a member runs etcd before 3.4, which has no learners.
+        """
         return await self.add(peer_urls, learner=True, timeout=timeout)
 
     async def promote(self, member_id: int, *, timeout: float | None = None) -> MemberList:

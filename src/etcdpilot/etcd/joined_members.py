@@ -8,7 +8,6 @@ from contextlib import suppress
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.calls import Calls
-from etcdpilot.etcd.connections import Connections
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.etcd.methods import MEMBER_LIST, MEMBER_LIST_LOCAL
@@ -26,8 +25,8 @@ class JoinedMembers:
     advertise addresses that clients cannot reach, or that lead to another cluster.
     """
 
-    def __init__(self, connections: Connections, calls: Calls) -> None:
-        self._connections, self._calls = connections, calls
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
         self._given = calls.endpoints
         self._failed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -56,7 +55,9 @@ class JoinedMembers:
         before = beside.current.endpoint
         answer = await beside.unary(MEMBER_LIST, request, LIMIT_SECONDS)
         self._calls.follow(beside, before)
-        urls = {member.id: _endpoints(member) for member in answer.members if not member.is_learner}
+        urls = {
+            member.id: endpoints_of(member) for member in answer.members if not member.is_learner
+        }
         advertised = {each for several in urls.values() for each in several}
         kept = [each for each in self._calls.endpoints if each in advertised]
         if advertised - set(kept):
@@ -73,8 +74,7 @@ class JoinedMembers:
         """The ID of the member that answers there. No password is sent."""
         if endpoint.secure != self._given[0].secure:
             return None
-        alone = Calls(self._connections, (endpoint,), None, LIMIT_SECONDS)
-        alone.pinned = True
+        alone = self._calls.without_login(endpoint, LIMIT_SECONDS)
         try:
             answer = await alone.unary(MEMBER_LIST_LOCAL, pb.MemberListRequest())
         except EtcdError:
@@ -82,7 +82,7 @@ class JoinedMembers:
         return int(answer.header.member_id)
 
 
-def _endpoints(member: pb.Member) -> list[Endpoint]:
+def endpoints_of(member: pb.Member) -> list[Endpoint]:
     found = []
     for url in member.client_urls:
         with suppress(SpecError):  # etcd also takes unix://

@@ -1,5 +1,5 @@
-"""etcd's v2 API over HTTP, from which old programs read keys. Only etcd 3.4 and 3.5 serve it, with
-`--enable-v2`."""
+"""etcd's v2 API over HTTP, from which old programs read keys. etcd serves it by default up to 3.3,
+and with `--enable-v2` in 3.4 and 3.5."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ from etcdpilot.etcd.errors import Failure, Rejected, Unavailable
 from etcdpilot.etcd.tls_context import client_context
 
 SECONDS = 5.0
+ASK_SECONDS = 3.0
+NO_KEY = "/v2/keys/etcdpilot-no-such-key"  # so that the answer is short
 LARGEST = 4 * 1024 * 1024
 
 
@@ -31,6 +33,22 @@ async def put_v2(connection: ClusterConnection, key: str, value: str) -> bool:
                 Failure(str(endpoint), "UNAVAILABLE", str(error) or type(error).__name__)
             )
     raise Unavailable("v2 PUT", "No member accepted the key for the v2 API.", *failures)
+
+
+async def is_served(connection: ClusterConnection) -> bool:
+    """Whether a member answers requests of the v2 API, even if only to deny them. Members that
+    cannot be reached do not count."""
+
+    def serves(endpoint: Endpoint) -> bool:
+        try:
+            return _serves(
+                _ask(endpoint, connection.credentials, "GET", NO_KEY, None, ASK_SECONDS)[1]
+            )
+        except (OSError, http.client.HTTPException):
+            return False
+
+    asking = (asyncio.to_thread(serves, each) for each in connection.endpoints.values())
+    return any(await asyncio.gather(*asking))
 
 
 def _put(endpoint: Endpoint, tls: TlsCredentials | None, key: str, value: str) -> bool:
@@ -65,7 +83,12 @@ def _serves(answer: bytes) -> bool:
 
 
 def _ask(
-    endpoint: Endpoint, tls: TlsCredentials | None, method: str, path: str, body: bytes | None
+    endpoint: Endpoint,
+    tls: TlsCredentials | None,
+    method: str,
+    path: str,
+    body: bytes | None,
+    seconds: float = SECONDS,
 ) -> tuple[int, bytes]:
     if endpoint.secure:
         context = (
@@ -74,10 +97,10 @@ def _ask(
             else client_context(None, None, None)
         )
         connection: http.client.HTTPConnection = http.client.HTTPSConnection(
-            endpoint.host, endpoint.port, timeout=SECONDS, context=context
+            endpoint.host, endpoint.port, timeout=seconds, context=context
         )
     else:
-        connection = http.client.HTTPConnection(endpoint.host, endpoint.port, timeout=SECONDS)
+        connection = http.client.HTTPConnection(endpoint.host, endpoint.port, timeout=seconds)
     try:
         headers = {"Content-Type": "application/x-www-form-urlencoded"} if body is not None else {}
         connection.request(method, path, body=body, headers=headers)

@@ -19,6 +19,7 @@ from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.given import GivenFiles, Signer
 from etcdpilot.model.logins import HostKeys as HostKeys
 from etcdpilot.model.logins import Ssh as Ssh
+from etcdpilot.model.v2_api import serves_v2
 from etcdpilot.model.versions import Version
 
 if TYPE_CHECKING:
@@ -380,7 +381,7 @@ class ClusterSpec:
     @property
     def serves_v2(self) -> bool:
         """Whether clients can use etcd's v2 API, which has separate keys."""
-        return any(dict(member.options).get("enable-v2") == "true" for member in self.members)
+        return any(serves_v2(dict(member.options), self.version) for member in self.members)
 
     @property
     def encrypted(self) -> bool:

@@ -45,9 +45,11 @@ PROMISES: dict[str, Explanation] = {
     ),
     "I5": Explanation(
         "New members vote only after they have caught up",
-        "A member would get a vote while it is not running, or while too many others are down.",
+        "A member would get a vote while it is not running, or while too many others are down. etcd before 3.4 has no "
+        "learners: there, every new member gets its vote before it runs.",
         "The majority is counted from all voters, including those that do not answer.",
-        "Start the members that are down with `etcdpilot apply`, or remove the new member from the cluster file.",
+        "Start the members that are down with `etcdpilot apply`, or remove the new member from the cluster file. "
+        "Upgrade etcd to 3.4 before you add a member.",
     ),
     "I6": Explanation(
         "At most one learner",

@@ -382,7 +382,7 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "VER-004": Explanation(
         "The v2 API is on",
-        "The member runs with `--enable-v2`.",
+        "The member runs with `--enable-v2`, or with etcd before 3.4, where that is the default.",
         "etcd 3.6 does not have this API, and does not start on data that was written through it.",
         "Move the programs that use it to the v3 API before the upgrade to 3.6.",
     ),

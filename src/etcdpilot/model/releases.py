@@ -28,6 +28,8 @@ class Flaw:
 
 
 OLDEST_LINE: Line = (3, 4)
+# Older releases can neither move the leadership nor hash their keys, which an upgrade needs.
+OLDEST_TO_UPGRADE: Line = (3, 3)
 
 # The last patch of a line that is no longer maintained.
 ENDED = {(3, 4): ("June 2026", Version(3, 4, 45))}

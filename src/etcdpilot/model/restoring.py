@@ -20,6 +20,7 @@ from etcdpilot.model.versions import Version
 BUMP = 1_000_000_000
 
 V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
+V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. Back up the v2 keys separately."
 
 MiB = 1 << 20
 DEFAULT_QUOTA = 2 << 30  # bytes; etcd's own, when no option names another

@@ -15,7 +15,7 @@ from etcdpilot.model.cluster import ClusterSpec, MemberSpec, RosterEntry
 from etcdpilot.model.external import external_member
 from etcdpilot.model.member_steps import AddLearner, PromoteLearner, RemoveMember, UpdateMember
 from etcdpilot.model.membership import MemberState
-from etcdpilot.model.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.step_facts import stopped
 from etcdpilot.model.steps import Step
 from etcdpilot.planning import proof
@@ -124,18 +124,18 @@ def move_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> P
 def checked(inputs: PlanningInput, steps: Iterable[Step]) -> Plan:
     """With the same checks as for clusters of ours."""
     steps = tuple(steps)
-    found = plan_of(inputs, steps)
+    planned = tuple(proof.planned_steps(steps, inputs.observed.membership))
     refusals = (
         *proof.alarm_refusals(steps, inputs.observed.etcd),
-        *proof.refusals(found.steps),
-        *unhealthy_refusals(found),
+        *proof.refusals(planned),
+        *unhealthy_refusals(planned),
     )
-    return replace(found, refusals=refusals)
+    return plan_of(inputs, steps, refusals)
 
 
-def unhealthy_refusals(plan: Plan) -> Iterator[Refusal]:
+def unhealthy_refusals(steps: Iterable[PlannedStep]) -> Iterator[Refusal]:
     """etcd accepts a new member only while every voter answers."""
-    for each in plan.steps:
+    for each in steps:
         before = each.relies_on
         down = [name for name, state in before.states if state is MemberState.DOWN]
         if isinstance(each.step, AddLearner) and before.quorum.holds and down:

@@ -6,6 +6,7 @@ The numbers are those of the promises in `model/codes.py`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from etcdpilot.model.cluster import retired
 from etcdpilot.model.member_steps import PromoteLearner, RemoveMember
@@ -15,7 +16,10 @@ from etcdpilot.model.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import Step
+from etcdpilot.model.upgrade_first import workable
 from etcdpilot.planning.failover import with_failover_paused
+from etcdpilot.planning.learners import learner_support_refusals, upgrade_first
+from etcdpilot.planning.v2_api import v2_warnings
 
 START_FIRST = "Start the members that are down first:\n    etcdpilot up"
 
@@ -43,9 +47,14 @@ def plan_of(
     steps = tuple(steps)
     if steps or not refusals:
         steps = with_failover_paused(inputs, steps)
-    return Plan(
-        inputs.wanted.name, start, tuple(planned_steps(steps, start)), refusals, tuple(warnings)
+    planned = tuple(planned_steps(steps, start))
+    first = upgrade_first(inputs)
+    refusals = (
+        *learner_support_refusals(inputs, planned),
+        *(replace(each, remedy=workable(each.remedy, first)) for each in refusals),
     )
+    warnings = tuple(workable(each, first) for each in (*warnings, *v2_warnings(inputs, steps)))
+    return Plan(inputs.wanted.name, start, planned, refusals, warnings)
 
 
 def planned_steps(steps: Iterable[Step], start: Membership) -> Iterator[PlannedStep]:

@@ -274,7 +274,7 @@ def warnings(inputs: RestoreInput) -> Iterator[str]:
             )
         if inputs.wanted.serves_v2:
             yield (
-                f"{V2_IS_MISSING} {inputs.wanted.name} serves that API (enable-v2). Save its v2 keys before the restore, and "
+                f"{V2_IS_MISSING} {inputs.wanted.name} serves that API. Save its v2 keys before the restore, and "
                 "write them again afterwards. If flannel uses this cluster, save its network configuration in a file, "
                 "and write "
                 "it afterwards with `etcdpilot kv flannel FILE`."

@@ -20,13 +20,19 @@ from etcdpilot.model.release_steps import (
     EnableDowngrade,
     SaveRaftSnapshots,
 )
-from etcdpilot.model.releases import recommended, refusals_as_upgrade_target
+from etcdpilot.model.releases import (
+    OLDEST_LINE,
+    OLDEST_TO_UPGRADE,
+    recommended,
+    refusals_as_upgrade_target,
+)
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps import InstallBinaries, SaveSnapshot, Step
+from etcdpilot.model.upgrade_first import UpgradeFirst
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.adopted import is_as_found
 from etcdpilot.planning.last_runs import missing_release_refusals, releases
-from etcdpilot.rendering.running import running_options
+from etcdpilot.planning.v2_api import v2_refusals
 
 # Since this release, the data on the disk also shows promotions and removals correctly, as 3.6
 # needs.
@@ -107,13 +113,21 @@ def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     if target is None or not now or all(version == target for version in now.values()):
         return
     first, last = min(now.values()), max(now.values())
+    if first.line < OLDEST_TO_UPGRADE:
+        yield Refusal(
+            f"etcdpilot cannot upgrade etcd {first}.",
+            "etcd before 3.3 can neither move the leadership nor compare the data of its members.",
+            "\n".join(("Upgrade in these steps:", *UpgradeFirst.of(wanted, first).upgrade())),
+            "I19",
+        )
+        return
     for why in refusals_as_upgrade_target(target):
-        remedy = f"Use a recommended release:\n{command(wanted, good(*target.line))}"
+        advised = good(*max(target.line, OLDEST_LINE))
+        remedy = f"Use a recommended release:\n{command(wanted, advised)}"
         yield Refusal(f"Changing the members to etcd {target} is not possible.", why, remedy, "I19")
     if target.line > first.line:
         yield from upgrade_refusals(wanted, target, first)
-    if first.line < (3, 6) <= target.line:
-        yield from second_store_refusals(target, observed)
+        yield from v2_refusals(inputs, target)
     if target.line < last.line and first.line != target.line:
         yield from downgrade_refusals(wanted, target, last)
     if target.line < last.line:
@@ -162,23 +176,6 @@ def joining_refusals(
             "etcd does not let a new member join during a downgrade.",
             remove if member.retire else finish,
             "I4",
-        )
-
-
-def second_store_refusals(target: Version, observed: Observation) -> Iterator[Refusal]:
-    """etcd 3.6 does not start with data of the v2 API, which must be disabled before."""
-    on = [
-        name
-        for name, host in observed.reachable.items()
-        if host.process is not None and running_options(host.process).get("enable-v2") == "true"
-    ]
-    if on:
-        yield Refusal(
-            f"etcd {target} has no v2 API, but it is enabled on {listed(tuple(on))}.",
-            "Data that was stored through it would be lost, and etcd 3.6 does not start with such data.",
-            "Remove enable-v2 from etcd.options and apply. To see what is still stored, check a copy of each data directory:\n"
-            "    etcdutl check v2store --data-dir COPY      (3.5.32 or newer)\nThen upgrade.",
-            "I20",
         )
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from etcdpilot.files.permissions import is_trusted
 from etcdpilot.model.cluster import ClusterSpec, Directory
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.v2_api import serves_v2
 from etcdpilot.releases.local_binaries import cached, in_wheel, programs_on_path
 from etcdpilot.state.directory import StateFolder
 
@@ -79,7 +80,7 @@ def require_v2(wanted: ClusterSpec) -> None:
             why="It was removed in 3.6, and from etcdctl too.",
             remedy="Unset ETCDCTL_API, and use a command of the v3 API, such as `endpoint health`.",
         )
-    if not all(dict(member.options).get("enable-v2") == "true" for member in wanted.members):
+    if not all(serves_v2(dict(member.options), wanted.version) for member in wanted.members):
         raise Refused(
             "The v2 API of this cluster is off.",
             why="It is off by default since etcd 3.4; etcdctl would answer `unexpected status code 404`.",

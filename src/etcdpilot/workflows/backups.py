@@ -12,6 +12,9 @@ from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.model.backups import LastBackup
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.restoring import V2_IS_NOT_SAVED
+from etcdpilot.model.v2_api import REMOVED
+from etcdpilot.model.versions import PATTERN, Version
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.last_backup import forget_backup, note_backup
 
@@ -62,12 +65,27 @@ async def save(
     cluster, connection = context.wanted.name, context.connection
     source = member or await choose_source(connection)
     if isinstance(place, Path):
-        return await save_to_file(connection, source, cluster, place, context.clock)
+        saved = await save_to_file(connection, source, cluster, place, context.clock)
+        return await with_warnings(saved, context)
     saved = await save_to_store(
         connection, source, cluster, place, context.clock, scheduled=scheduled
     )
     note = await keep_state_copy(context.wanted, context.state.root, place, saved.manifest)
+    saved = await with_warnings(saved, context)
     return replace(saved, notes=(*saved.notes, note)) if note else saved
+
+
+async def with_warnings(saved: Saved, context: ClusterContext) -> Saved:
+    """Says that v2 keys are missing if the cluster serves that API. The members are asked, because
+    their options may not be in a cluster file."""
+    from etcdpilot.etcd.v2_api import is_served
+
+    release = saved.manifest.etcd_version
+    if PATTERN.fullmatch(release) and Version.parse(release).line >= REMOVED:
+        return saved
+    if context.wanted.serves_v2 or await is_served(context.connection):
+        return replace(saved, warnings=(*saved.warnings, V2_IS_NOT_SAVED))
+    return saved
 
 
 async def prune(

@@ -17,11 +17,13 @@ from etcdpilot.files.reading import read_text
 from etcdpilot.files.writing import write_again
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.events import Event, Planned
+from etcdpilot.model.learners import without_learners
 from etcdpilot.model.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.saved_plans import first_difference, without_reason
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.step_facts import Trait
+from etcdpilot.model.upgrade_first import UpgradeFirst, workable
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning import unfinished
 from etcdpilot.planning.external import without_hosts
@@ -371,10 +373,14 @@ def require_complete(outcome: Outcome) -> None:
         return
     if outcome.remaining is not None:
         require_no_refusals(outcome.remaining)  # such as a member that has lost its data
+    oldest = without_learners((str(outcome.wanted.version),))
     raise HostFailed(
         names[0],
         f"{listed(names)} {'does' if len(names) == 1 else 'do'} not answer, and the host cannot be reached.",
         why="Everything else matches the cluster file.",
-        remedy="Start the host and run this again. If the machine is gone for good, replace the member:\n"
-        f"    etcdpilot member replace {names[0]} --host HOST",
+        remedy=workable(
+            "Start the host and run this again. If the machine is gone for good, replace the member:\n"
+            f"    etcdpilot member replace {names[0]} --host HOST",
+            UpgradeFirst.of(outcome.wanted, oldest, names) if oldest else None,
+        ),
     )

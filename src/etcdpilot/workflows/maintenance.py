@@ -107,7 +107,7 @@ async def back_up(cluster: MaintainedCluster) -> TaskResult:
     if wanted.backup is not None and wanted.backup.keep is not None:
         _, gone = await prune(store, wanted.name, wanted.backup.keep, cluster.root, delete=True)
         text += f"; {len(gone)} old ones deleted" if gone else ""
-    return done(Task.BACKUP, text)
+    return done(Task.BACKUP, ". ".join((text, *saved.warnings)))
 
 
 async def defragment(cluster: MaintainedCluster) -> TaskResult:

@@ -6,9 +6,12 @@ import asyncio
 import os
 from pathlib import Path
 
-from etcdpilot.clusterfile.edit import set_source_directory, set_version
+from etcdpilot.clusterfile.edit import set_option, set_source_directory, set_version
 from etcdpilot.model.cluster import Archive, ClusterSpec, Directory, HostKind, Package, Wheel
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd_options import available
+from etcdpilot.model.releases import OLDEST_TO_UPGRADE
+from etcdpilot.model.v2_api import ENABLE_V2, loses_v2
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.versions import good, releases_on_the_way
 from etcdpilot.releases.local_binaries import HERE, is_own_choice
@@ -19,7 +22,12 @@ def upgrades(wanted: ClusterSpec, target: Version, directory: str | None) -> tup
     """The releases to upgrade to, one after the other. Only the last one if etcdpilot cannot find
     the others itself."""
     now = wanted.version
-    if directory is not None or now is None or not finds_releases(wanted):
+    if (
+        directory is not None
+        or now is None
+        or now.line < OLDEST_TO_UPGRADE
+        or not finds_releases(wanted)
+    ):
         return (target,)
     way = releases_on_the_way(now, target)
     # It may be a release on the way whose upgrade was interrupted.
@@ -41,9 +49,23 @@ def upgrade_to(version: str, directory: str | None) -> Change:
             named = None
         if named is not None:
             text = set_source_directory(text, named, **file.place)
-        return set_version(text, version, **file.place)
+        text = set_version(text, version, **file.place)
+        if would_lose_v2(file.wanted, Version.parse(version)):
+            text = set_option(text, ENABLE_V2, "true", **file.place)
+        return text
 
     return Change(f"upgrade {version}", edit=edit)
+
+
+def would_lose_v2(wanted: ClusterSpec, target: Version) -> bool:
+    """Whether a member serves the v2 API by default now, and needs the option from `target` on.
+    Members that have the option themselves keep their value."""
+    now = wanted.version
+    return (
+        now is not None
+        and available(ENABLE_V2, target)
+        and any(loses_v2(dict(member.options), now, target) for member in wanted.members)
+    )
 
 
 def find_directory(wanted: ClusterSpec, version: Version) -> str:

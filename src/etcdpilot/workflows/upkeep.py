@@ -125,6 +125,7 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
     )
     from etcdpilot.backups.saving import Saved
     from etcdpilot.state.restores import read_former
+    from etcdpilot.workflows.backups import with_warnings
     from etcdpilot.workflows.take_over import keep_state_copy
 
     wanted = on_members(context.wanted)
@@ -158,6 +159,7 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
                     context.wanted, context.state.root, store, result.manifest
                 )
                 result = replace(result, notes=(*result.notes, note)) if note else result
+                result = await with_warnings(result, context)
             yield result
             is_recent = context.clock.now() - found.taken_at <= 2 * every
             if isinstance(result, NotKept) and not result.name and is_recent:

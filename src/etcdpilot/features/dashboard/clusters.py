@@ -57,6 +57,7 @@ class WatchedCluster:
     no_certificates: EtcdpilotError | None = None
     backups: StoredBackups | None = None
     no_backups: EtcdpilotError | None = None
+    backup_warnings: tuple[str, ...] = ()  # of the last backup that was taken here
     samples: Samples = field(default_factory=Samples)
     watchbook: Watchbook = field(default_factory=Watchbook)
     questions: Questions = field(init=False)

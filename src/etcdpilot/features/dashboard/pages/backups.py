@@ -44,7 +44,7 @@ def backups_page(cluster: WatchedCluster, *, changes: bool) -> Page:
         body = error_view(error, cluster) if error else waiting
         return Page("Backups", [("backups", body)], None, command)
     newest = tuple(reversed(stored.backups))
-    content: list[Content] = []
+    content: list[Content] = [tag("p", label("warn", each)) for each in cluster.backup_warnings]
     if not newest:
         content.append(tag("p", label("warn", "There is no backup of this cluster yet.")))
     else:
@@ -233,6 +233,7 @@ async def save_backup(cluster: WatchedCluster) -> str:
     async with cluster.connected() as context:
         saved = await save(context, cluster.store())
         note_verified(context.state.root, saved.manifest, saved.where)
+    cluster.backup_warnings = saved.warnings
     await cluster.look_at_backups()
     cluster.look_again()
     return address(cluster, "backups")
