@@ -7,8 +7,10 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import reading
 from etcdpilot.etcd.calls import Part
-from etcdpilot.etcd.keys import END_OF_KEYS, HasLeaseId, as_bytes, key_range, lease_id
+from etcdpilot.etcd.errors import Unavailable
+from etcdpilot.etcd.keys import HasLeaseId, as_bytes, key_range, lease_id
 from etcdpilot.etcd.methods import COMPACT, DELETE_RANGE, PUT, RANGE, RANGE_LOCAL, TXN, TXN_OF_READS
+from etcdpilot.etcd.paging import Pager
 from etcdpilot.etcd.txn import (
     Delete,
     Get,
@@ -22,11 +24,6 @@ from etcdpilot.etcd.txn import (
 )
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.answers import DeleteResult, Header, PutResult, RangeResult, TxnResult
-
-# A scan reads pages of about this many bytes. The first one is small, because the size of the
-# values is not known yet.
-PAGE_BYTES = 4 * 1024 * 1024
-FIRST_PAGE, LARGEST_PAGE = 64, 10_000
 
 
 class Kv(Part):
@@ -121,18 +118,26 @@ class Kv(Part):
         timeout: float | None = None,
     ) -> AsyncGenerator[tuple[KeyValue, ...], None]:
         """As `scan`, but one page at a time."""
-        start, end = key_range(key, not range_end, range_end)
-        size = FIRST_PAGE
-        while True:
+        pager = Pager(*key_range(key, not range_end, range_end))
+        while not pager.is_done:
             request = pb.RangeRequest(
-                key=start, range_end=end, limit=size, revision=revision, keys_only=keys_only
+                key=pager.start,
+                range_end=pager.end,
+                limit=pager.limit,
+                revision=revision,
+                keys_only=keys_only,
             )
-            page = await self._range(request, timeout)
-            yield page.kvs
-            if not page.more:
-                return
+            try:
+                page = await self._range(request, timeout)
+            except Unavailable as error:  # the member may have to read each key from its disk
+                is_late = any(each.code == "DEADLINE_EXCEEDED" for each in error.failures)
+                if is_late and pager.shrink():
+                    continue
+                raise
+            if page.kvs or not pager.keys_left:  # an empty range has one empty page
+                yield page.kvs
             revision = revision or page.header.revision
-            start, size = page.kvs[-1].key + END_OF_KEYS, _next_page_size(page)
+            pager.turn(page)
 
     async def put(
         self,
@@ -218,9 +223,3 @@ class Kv(Part):
         data."""
         request = pb.CompactionRequest(revision=revision, physical=physical)
         return reading.header((await self._calls.unary(COMPACT, request, timeout)).header)
-
-
-def _next_page_size(page: RangeResult) -> int:
-    """The number of keys that fill about PAGE_BYTES, estimated from this page."""
-    size = sum(len(kv.key) + len(kv.value) for kv in page.kvs)
-    return max(1, min(LARGEST_PAGE, PAGE_BYTES * len(page.kvs) // max(1, size)))

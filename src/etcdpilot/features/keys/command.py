@@ -7,6 +7,7 @@ import os
 import shlex
 import sys
 from datetime import datetime
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -212,7 +213,9 @@ def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int) -> No
     if output == "json":
         click.echo(document.dump(views.tree_document(root, prefix)))
     else:
-        click.echo("\n".join(views.tree_lines(root, prefix)))
+        lines = views.tree_lines(root, prefix)
+        while some := list(islice(lines, 1000)):
+            click.echo("\n".join(some))
 
 
 @kv.command()

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import dataclass
+from types import MappingProxyType
+
+NOTHING_BELOW: Mapping[bytes, Branch] = MappingProxyType({})
 
 
 @dataclass(slots=True)
@@ -14,13 +18,18 @@ class Branch:
     keys: int = 0
     size: int = 0
     own: bool = False
-    below: dict[bytes, Branch] = field(default_factory=dict)
+    _below: dict[bytes, Branch] | None = None  # most branches are single keys, and need none
+
+    @property
+    def below(self) -> Mapping[bytes, Branch]:
+        return self._below or NOTHING_BELOW
 
     def add(self, parts: list[bytes], size: int) -> None:
         here = self
         here._count(size)
         for part in parts:
-            here = here.below.setdefault(part, Branch())
+            below = here._below = here._below or {}
+            here = below.get(part) or below.setdefault(part, Branch())
             here._count(size)
         here.own = True
 

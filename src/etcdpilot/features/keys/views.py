@@ -126,10 +126,16 @@ def event_document(event: WatchEvent | Lost, *, secrets: bool) -> dict[str, Any]
 
 
 def tree_lines(root: Branch, name: bytes) -> Iterator[str]:
-    rows = [(printable(name) or "(all)", root.keys, root.size), *_rows(root, 1)]
-    widths = [max((len(cells(row)[column]) for row in rows), default=0) for column in (0, 1, 2)]
-    for row in rows:
-        path, keys, amount = cells(row)
+    """The rows are made twice, first for their widths, because a million of them need much
+    memory."""
+
+    def rows() -> Iterator[tuple[str, str, str]]:
+        yield cells((printable(name) or "(all)", root.keys, root.size))
+        yield from map(cells, _rows(root, 1))
+
+    lengths = {tuple(map(len, row)) for row in rows()}
+    widths = [max(column) for column in zip(*lengths, strict=True)]
+    for path, keys, amount in rows():
         yield f"{path.ljust(widths[0])}  {keys.rjust(widths[1])}  {amount.rjust(widths[2])}"
 
 
@@ -138,8 +144,8 @@ def cells(row: tuple[str, int, int]) -> tuple[str, str, str]:
 
 
 def _rows(branch: Branch, level: int) -> Iterator[tuple[str, int, int]]:
-    for part, below in sorted(branch.below.items()):
-        name = part
+    for part in sorted(branch.below):
+        name, below = part, branch.below[part]
         while not below.own and len(below.below) == 1:  # a street without a crossing is one line
             (more, below), *_ = below.below.items()
             name += more
