@@ -1,42 +1,236 @@
-"""The checks of `applying.health`, which use a cluster to verify that it works."""
+"""How the data of members is compared, and how long waits last for large databases."""
 
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
-from etcdpilot.applying.health import hash_proof_at
-from etcdpilot.model.knowledge import Known
+from etcdpilot.applying import waits
+from etcdpilot.applying.health import data_proof
+from etcdpilot.etcd.errors import Compacted, Unavailable
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.model.answers import Alarm, AlarmType, HashOfKeys, Header, RangeResult
+from etcdpilot.model.cluster import HostKind
+from etcdpilot.model.comparison import Effort
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.observation import EtcdObservation
+from etcdpilot.observing import digests
+from etcdpilot.observing.clock import until
+from etcdpilot.testing.simulated_members import simulated_status
+
+SMALL, MEDIUM, LARGE = 2**20, 100 * 2**20, 4 * 2**30
+KEYS = {b"/%04d" % n: KeyValue(b"/%04d" % n, b"value", 2, 2, 1, 0) for n in range(3000)}
+
+
+@dataclass
+class Cluster:
+    """Three members, of which `a` leads. `on_call` gets the name and the number of each call."""
+
+    size: int
+    keys: dict = field(default_factory=lambda: {name: dict(KEYS) for name in "abc"})
+    hashes: dict = field(default_factory=lambda: dict.fromkeys("abc", (11, 5)))
+    revision: int = 9
+    compacted: int = 0
+    on_call: object = lambda name, number: None
+    calls: list = field(default_factory=list)
+    busy: bool = False
+
+    def status(self, name):
+        header = Header(1, ord(name), self.revision, 1)
+        status = simulated_status(header, "3.6.16", ord("a"), False)
+        return replace(status, db_size=self.size, db_size_in_use=self.size)
+
+    async def call(self, what, name):
+        assert not self.busy, "two members work at the same time"
+        self.busy = True
+        await asyncio.sleep(0)
+        self.busy = False
+        self.calls.append(what)
+        self.on_call(name, len(self.calls))
+
+    def at(self, name):
+        async def hash_of_keys(revision, timeout):
+            await self.call("hash", name)
+            value, compacted = self.hashes[name]
+            return HashOfKeys(self.status(name).header, value, revision, compacted)
+
+        async def read(start, *, range_end, limit, revision, serializable, timeout):
+            await self.call("range", name)
+            if revision < self.compacted:
+                raise Compacted("Range", "compacted")
+            kvs = [
+                kv
+                for key, kv in sorted(self.keys[name].items())
+                if start <= key and (range_end == b"\0" or key < range_end)
+            ]
+            header = self.status(name).header
+            return RangeResult(header, tuple(kvs[:limit]), len(kvs), len(kvs) > limit)
+
+        async def status(timeout):
+            return self.status(name)
+
+        maintenance = SimpleNamespace(hash_of_keys=hash_of_keys, status=status)
+        return SimpleNamespace(maintenance=maintenance, kv=SimpleNamespace(range=read))
+
+    async def proof(self, *alarms):
+        connection = SimpleNamespace(client=lambda: self, endpoints={name: name for name in "abc"})
+        statuses = tuple((name, Known(self.status(name))) for name in "abc")
+        return await data_proof(connection, EtcdObservation(Known(()), statuses, alarms))
+
+    async def digests(self, effort):
+        sources = {name: digests.Source(self.at(name), self.status(name)) for name in "abc"}
+        return await digests.digests_of(sources, effort)
+
+
+async def test_a_small_database_is_hashed_by_one_member_after_the_other():
+    cluster = Cluster(SMALL)
+    assert (await cluster.proof()).holds
+    assert cluster.calls == ["hash"] * 3
+    cluster.hashes["a"] = (12, 5)
+    assert (await cluster.proof()).why.startswith("a differs from the others")
+
+
+@pytest.mark.parametrize("same", [True, False])
+async def test_keys_are_read_if_a_compaction_makes_the_hashes_incomparable(same):
+    cluster = Cluster(SMALL, hashes={"a": (11, 5), "b": (11, 5), "c": (12, 6)})
+    if not same:
+        del cluster.keys["c"][b"/0007"]
+    assert (await cluster.proof()).holds == same
+
+
+async def test_a_large_database_is_never_hashed_by_etcd():
+    cluster = Cluster(LARGE)
+    assert (await cluster.proof()).holds
+    assert set(cluster.calls) == {"range"}
+
+
+async def test_a_large_database_is_hashed_if_the_alarm_corrupt_has_stopped_all_writes():
+    cluster = Cluster(LARGE, hashes={"a": (11, 5), "b": (12, 5), "c": (11, 5)})
+    assert (await cluster.proof(Alarm(0, AlarmType.CORRUPT))).why.startswith("b differs")
+
+
+@pytest.mark.parametrize("name", "abc")
+@pytest.mark.parametrize(
+    ("key", "change"),
+    [
+        (b"/2999", {"value": b"other"}),
+        (b"/0000", {"mod_revision": 3}),
+        (b"/1500", {"lease": -7}),
+        (b"/0063", None),
+        (b"/2999", None),
+        (b"\0", {}),
+        (b"/0063x", {}),
+        (b"\xff\xff", {}),
+    ],
+)
+async def test_every_different_missing_or_additional_key_is_found_on_every_member(
+    name, key, change
+):
+    cluster = Cluster(LARGE)
+    if change is None:
+        del cluster.keys[name][key]
+    else:
+        cluster.keys[name][key] = replace(KEYS[b"/0000"], key=key, **change)
+    proof = await cluster.proof()
+    assert (proof.holds, proof.checked) == (False, True)
+    assert proof.why.startswith(f"{name} differs from the others")
+
+
+@pytest.mark.parametrize("same", [True, False])
+async def test_compactions_do_not_end_a_comparison(same):
+    def compact(name, number):
+        if number % 5 == 0:
+            cluster.revision = cluster.compacted = cluster.revision + 10
+
+    cluster = Cluster(LARGE, on_call=compact)
+    if not same:
+        del cluster.keys["b"][b"/2998"]
+    proof = await cluster.proof()
+    assert (proof.holds, proof.checked) == (same, True)
+    assert cluster.compacted > 30
+
+
+@pytest.mark.parametrize("size", [SMALL, LARGE])
+@pytest.mark.parametrize("failing", "ac")
+async def test_a_member_that_fails_is_not_said_to_have_other_data(size, failing):
+    def fail(name, number):
+        if name == failing and (size == SMALL or number > 3):
+            raise Unavailable("Range", "It does not answer.")
+
+    proof = await Cluster(size, on_call=fail).proof()
+    assert (proof.holds, proof.checked) == (False, False)
+    assert proof.why.startswith(f"not checked. {failing}: ")
 
 
 @pytest.mark.parametrize(
-    ("hashes", "same"),
-    [
-        ({"a": (11, 5), "b": (11, 5)}, True),
-        ({"a": (11, 5), "b": (12, 5)}, False),
-        ({"a": (11, 5), "b": (11, 6)}, True),
-        ({"a": (11, 5), "b": (12, 6)}, True),
-        ({"a": (11, 5), "b": (12, 5), "c": (12, 6)}, False),
-    ],
+    ("size", "effort", "is_read"),
+    [(MEDIUM, Effort.NONE, False), (MEDIUM, Effort.BRIEF, True), (LARGE, Effort.BRIEF, False)],
 )
-def test_hashes_are_compared_only_between_members_with_the_same_compaction(
-    hashes: dict[str, tuple[int, int]], same: bool
-) -> None:
-    """A member may compact a moment earlier than the others. That may change its hash."""
+async def test_doctor_reads_the_keys_only_if_that_is_quick(size, effort, is_read, monkeypatch):
+    monkeypatch.setattr(digests, "BRIEF_SECONDS", 1000.0)
+    cluster = Cluster(size)
+    found = await cluster.digests(effort)
+    assert {isinstance(each, Known) for each in found.values()} == {is_read}
+    assert bool(cluster.calls) == is_read
 
-    class Client:
-        def at(self, name: str) -> Any:
-            async def hash_of_keys(revision: int) -> Any:
-                number, compacted = hashes[name]
-                return SimpleNamespace(hash=number, compact_revision=compacted)
 
-            return SimpleNamespace(maintenance=SimpleNamespace(hash_of_keys=hash_of_keys))
+async def test_a_comparison_that_runs_out_of_time_does_not_say_that_the_data_is_the_same(
+    monkeypatch,
+):
+    cluster = Cluster(MEDIUM)
+    monkeypatch.setattr(digests, "time", SimpleNamespace(monotonic=lambda: len(cluster.calls)))
+    assert set((await cluster.digests(Effort.BRIEF)).values()) == {digests.TOO_LARGE}
+    assert cluster.calls
 
-    connection: Any = SimpleNamespace(client=Client, endpoints={name: name for name in hashes})
-    status: Any = SimpleNamespace(revision=9)
-    observed = EtcdObservation(Known(()), tuple((name, Known(status)) for name in hashes))
-    assert asyncio.run(hash_proof_at(connection, observed)).holds == same
+
+class Stopwatch:
+    seconds = 0.0
+
+    def monotonic(self):
+        return self.seconds
+
+    async def sleep(self, seconds):
+        self.seconds += 10
+
+
+@pytest.mark.parametrize(("size", "starts"), [(SMALL, False), (LARGE, True)])
+async def test_a_member_with_a_large_database_gets_more_time_to_start(size, starts, monkeypatch):
+    clock, status = Stopwatch(), Known(Cluster(size).status("a"))
+
+    async def ask(*_):
+        loading = Unknown("it does not answer") if clock.seconds < 300 else status
+        return EtcdObservation(Unknown(""), (("a", status), ("b", loading)))
+
+    for name in ("ask", "ask_only"):
+        monkeypatch.setattr(waits, name, ask)
+    monkeypatch.setattr(waits, "CAUSE_EVERY", 10_000)
+    context = SimpleNamespace(
+        clock=clock,
+        connection=None,
+        recorded=SimpleNamespace(formed=True, cluster_id="1"),
+        wanted=SimpleNamespace(kind=HostKind.SSH),
+        note_observation=lambda _: None,
+    )
+    try:
+        [_ async for _ in waits.answers(("b",), context)]
+    except ClusterFailed:
+        assert not starts and clock.seconds < 150
+    else:
+        assert starts
+
+
+async def test_a_wait_is_prolonged_once():
+    clock = Stopwatch()
+
+    async def missing():
+        return "not yet"
+
+    async def more():
+        return 100.0
+
+    [_ async for _ in until(missing, clock, 60, more=more)]
+    assert clock.seconds == 170

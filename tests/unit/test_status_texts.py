@@ -181,7 +181,7 @@ async def test_a_check_does_not_wait_for_the_former_host_of_a_member(
     async def holds(*_: object) -> Proof:
         return Proof("", "", True)
 
-    for name, stand_in in {"ask": ask, "write_proof": holds, "hash_proof": holds}.items():
+    for name, stand_in in {"ask": ask, "write_proof": holds, "data_proof": holds}.items():
         monkeypatch.setattr(f"etcdpilot.applying.health.{name}", stand_in)
     connection = SimpleNamespace(endpoints=dict.fromkeys("ab"))
     found = await prove(connection, nonce="1", former=frozenset("b"))  # type: ignore[arg-type]

@@ -1,34 +1,39 @@
 """Verifies that a cluster works, by using it.
 
-Every voter must answer a linearizable read, one key is written and deleted, and the hash of all
-keys must be equal on all members at one revision. The key has a lease, so that an interrupted
-check leaves nothing behind.
+Every voter must answer a linearizable read, one key is written and deleted, and all members must
+hold the same data. The key has a lease, so that an interrupted check leaves nothing behind.
 """
 
 from __future__ import annotations
 
-import asyncio
-
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.model.answers import AlarmType
+from etcdpilot.model.comparison import Effort, HashOfPresentKeys, differences
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.health import Health, Proof
+from etcdpilot.model.health import SAME_DATA, Health, Proof
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.observation import EtcdObservation
+from etcdpilot.observing.digests import Source, digests_of
 from etcdpilot.observing.members import DECIDING_SECONDS, ask
 
 PREFIX = "/etcdpilot/health/"
 LEASE_SECONDS = 30
 PROOF_SECONDS = 3.0
-READ, WRITE, EQUAL_HASHES = "a read", "a write", "same data on all members that answer"
+READ, WRITE = "a read", "a write"
 SAME_CLUSTER = "all members in the same cluster"
 
 
 async def prove(
-    connection: ClusterConnection, *, nonce: str, former: frozenset[str] = frozenset()
+    connection: ClusterConnection,
+    *,
+    nonce: str,
+    former: frozenset[str] = frozenset(),
+    compare: bool = True,
 ) -> Health:
     """Make all checks, even if one fails.
 
-    `former`: members that need not answer if they have left the cluster.
+    `former`: members that need not answer if they have left the cluster. `compare`: False if the
+    caller has compared the data already.
     """
     observed = await ask(connection, DECIDING_SECONDS)
     members = (
@@ -45,8 +50,8 @@ async def prove(
     if not any(proof.holds for proof in reads):
         return Health((*reads, Proof(WRITE, "", False, "no member answers reads")))
     write = await write_proof(connection, PREFIX + nonce)
-    hashes = await hash_proof(connection, observed)
-    return Health((*reads, one, write, hashes, alarm_proof(observed)))
+    data = (await data_proof(connection, observed),) if compare else ()
+    return Health((*reads, one, write, *data, alarm_proof(observed)))
 
 
 def read_proof(name: str, observed: EtcdObservation) -> Proof:
@@ -102,48 +107,23 @@ def why_failed(error: ClusterFailed) -> str:
     )
 
 
-async def hash_proof(connection: ClusterConnection, observed: EtcdObservation) -> Proof:
-    """Compared at a revision that all members have."""
-    from etcdpilot.etcd.errors import Compacted
-
-    try:
-        return await hash_proof_at(connection, observed)
-    except Compacted:
-        # etcd 3.4 has no hash for the revision that was compacted last. The write has made a newer
-        # one.
-        observed = await ask(connection, DECIDING_SECONDS)
-    try:
-        return await hash_proof_at(connection, observed)
-    except Compacted as error:
-        return Proof(EQUAL_HASHES, "", False, why_failed(error))
-
-
-async def hash_proof_at(connection: ClusterConnection, observed: EtcdObservation) -> Proof:
-    """Raises Compacted if a member has compacted that revision meanwhile."""
-    from etcdpilot.etcd.errors import Compacted
-
-    answering = {
-        name: status.value for name, status in observed.statuses if isinstance(status, Known)
+async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -> Proof:
+    members = {
+        name: Source(connection.client().at(connection.endpoints[name]), status.value)
+        for name, status in observed.statuses
+        if isinstance(status, Known)
     }
-    revision = min(status.revision for status in answering.values())
-    try:
-        hashes = await asyncio.gather(
-            *(
-                connection.client()
-                .at(connection.endpoints[name])
-                .maintenance.hash_of_keys(revision)
-                for name in answering
-            )
-        )
-    except Compacted:
-        raise
-    except ClusterFailed as error:
-        return Proof(EQUAL_HASHES, "", False, why_failed(error))
-    comparable = {(each.hash, each.compact_revision) for each in hashes}
-    compacted = {each.compact_revision for each in hashes}
-    if len(comparable) == len(compacted):  # one hash for each compacted revision
-        return Proof(EQUAL_HASHES, "", True)
-    hashes_text = ", ".join(
-        f"{name} {each.hash}" for name, each in zip(answering, hashes, strict=True)
-    )
-    return Proof(EQUAL_HASHES, "", False, f"hashes at revision {revision}: {hashes_text}")
+    if len(members) == 1:
+        return Proof(SAME_DATA, "", True)
+    is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in observed.alarms)
+    digests = await digests_of(members, Effort.COMPLETE, writes_are_refused=is_corrupt)
+    known = {name: each.value for name, each in digests.items() if isinstance(each, Known)}
+    for difference in differences(known):
+        return Proof(SAME_DATA, "", False, f"{difference.culprits}; hashes {difference.text}")
+    for name, each in digests.items():
+        if isinstance(each, Unknown):
+            why = f"not checked. {name}: {each.why}. {each.remedy}".rstrip()
+            return Proof(SAME_DATA, "", False, why, checked=False)
+    if any(isinstance(each, HashOfPresentKeys) for each in known.values()):
+        return Proof(SAME_DATA, "", True, "all present keys were compared, but no old revisions")
+    return Proof(SAME_DATA, "", True)

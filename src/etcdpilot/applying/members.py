@@ -5,10 +5,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.rollback import disable_rollback
-from etcdpilot.applying.waits import answers
+from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.cluster import Cluster
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import NotYet, Rejected, UnknownOutcome
@@ -127,7 +128,9 @@ async def promote(step: PromoteLearner, context: StepContext) -> AsyncIterator[s
             remedy="It stays a learner, which is safe. Check its log, then run this again.",
         )
 
-    async for why in until(promoted, context.clock, PATIENCE, late=not_promoted):
+    async for why in until(
+        promoted, context.clock, PATIENCE, late=not_promoted, more=partial(time_for_data, context)
+    ):
         yield f"waiting until {name} has caught up: {why}"
     # It votes at once, but answers linearizable reads only after it has received the change itself.
     async for on in answers((name,), context):

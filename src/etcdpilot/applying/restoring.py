@@ -5,18 +5,21 @@ The source and the new identity are recorded in the state directory before the f
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.health import prove
+from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.services import leaders, stop_leader_last
-from etcdpilot.backups.checking import live_hash_of_keys
+from etcdpilot.applying.waits import answers
+from etcdpilot.backups.comparing import hash_of_member
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.hosts.interface import Restoration
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.cluster import HostKind, MemberSpec
+from etcdpilot.model.comparison import is_quick_to_hash
+from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.health import Health
 from etcdpilot.model.knowledge import Known
@@ -33,7 +36,7 @@ from etcdpilot.state.restores import delete_copies, note_former, read_restore, w
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
-COMPACTED_SECONDS = 60.0
+PATIENCE = 60.0  # for a hash, a compaction or a defragmentation of a small database
 
 
 def record(context: StepContext) -> Restore:
@@ -136,27 +139,45 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> AsyncIter
     block all writes."""
     restore = record(context)
     write_restore(context.state, restore.moved_on())
-    if restore.source.keys_hash is not None:
+    hashes: dict[str, KeysHash | None] = {}
+    if (wanted := restore.source.keys_hash) is not None:
         yield "comparing the hash of the keys on every member with the snapshot"
-        await require_keys(step.members, restore.source.keys_hash, restore, context)
-    async for on in without_alarms(context):
+        hashes = await hashes_on(step.members, wanted, restore, context)
+        require_keys(hashes, wanted, restore)
+    async for on in without_alarms(restore, context):
         yield on
-    require_healthy(await prove(context.connection, nonce=restore.cluster_id), step.members)
+    is_compared = all(hashes.get(name) for name in step.members)
+    health = await prove(context.connection, nonce=restore.cluster_id, compare=not is_compared)
+    require_healthy(health, step.members)
     write_restore(context.state, restore.moved_on(done=True))
     delete_copies(context.state)
 
 
-async def require_keys(
+async def hashes_on(
     members: tuple[str, ...], wanted: KeysHash, restore: Restore, context: StepContext
-) -> None:
+) -> dict[str, KeysHash | None]:
+    """Clients may be back already, and a member commits nothing while it hashes. So one member at a
+    time, and the leader of a large database hands over first."""
+    observed = await ask(context.connection)
+    leading = frozenset(leaders(observed))
+    statuses = [status.value for _, status in observed.statuses if isinstance(status, Known)]
+    is_small = all(map(is_quick_to_hash, statuses))
+    hashes = {}
+    for name in sorted(members, key=lambda each: each in leading):
+        if not is_small:
+            async for _ in hand_over_first(name, context):
+                pass
+        hashes[name] = await hash_on(name, wanted, restore, context)
+        if not is_small:
+            async for _ in answers((name,), context):
+                pass
+    return hashes
+
+
+def require_keys(hashes: Mapping[str, KeysHash | None], wanted: KeysHash, restore: Restore) -> None:
     """Compare the keys of every member with the snapshot, at its last revision. After a compaction
     this is not possible, and only the check of health compares the members."""
-    found = await asyncio.gather(*(hash_on(name, wanted, context) for name in members))
-    wrong = [
-        f"{name} has {each.hash}"
-        for name, each in zip(members, found, strict=True)
-        if each and each != wanted
-    ]
+    wrong = [f"{name} has {each.hash}" for name, each in hashes.items() if each and each != wanted]
     if wrong:
         raise ClusterFailed(
             f"The keys of the restored members differ from {restore.source.name}.",
@@ -165,21 +186,31 @@ async def require_keys(
         )
 
 
-async def hash_on(name: str, wanted: KeysHash, context: StepContext) -> KeysHash | None:
-    """None if the member has compacted that revision."""
-    began = context.clock.monotonic()
+async def hash_on(
+    name: str, wanted: KeysHash, restore: Restore, context: StepContext
+) -> KeysHash | None:
+    """None if the member has compacted that revision, or does not answer."""
+    member = context.connection.client().at(context.connection.endpoints[name])
+    began, seconds = context.clock.monotonic(), patience_for(restore)
     while True:
-        found = await live_hash_of_keys(context.connection, name, wanted.revision)
-        if isinstance(found, Known) and found.value.comparable_with(wanted):
-            return found.value
+        try:
+            found = await hash_of_member(member, wanted.revision, seconds)
+        except ClusterFailed:
+            return None
+        if found.comparable_with(wanted):
+            return found
         # A restored member compacts its data after its start. Before that, the hash differs.
-        behind = isinstance(found, Known) and found.value.compact_revision < wanted.compact_revision
-        if not behind or context.clock.monotonic() - began > COMPACTED_SECONDS:
+        behind = found.compact_revision < wanted.compact_revision
+        if not behind or context.clock.monotonic() - began > seconds:
             return None
         await context.clock.sleep(0.1)
 
 
-async def without_alarms(context: StepContext) -> AsyncIterator[str]:
+def patience_for(restore: Restore) -> float:
+    return PATIENCE + seconds_for(restore.source.size)
+
+
+async def without_alarms(restore: Restore, context: StepContext) -> AsyncIterator[str]:
     """With the alarm NOSPACE, compact and defragment before disarming it."""
     observed = await ask(context.connection)
     if not observed.alarms:
@@ -191,18 +222,19 @@ async def without_alarms(context: StepContext) -> AsyncIterator[str]:
     revision = max(
         status.value.revision for _, status in observed.statuses if isinstance(status, Known)
     )
-    await compact(revision, context)
+    seconds = patience_for(restore)
+    await compact(revision, seconds, context)
     for name in sorted(answering, key=lambda each: (each in leading, each)):
         yield f"defragmenting {name}"
-        await client.at(context.connection.endpoints[name]).maintenance.defragment()
+        await client.at(context.connection.endpoints[name]).maintenance.defragment(timeout=seconds)
     await client.maintenance.disarm()
 
 
-async def compact(revision: int, context: StepContext) -> None:
+async def compact(revision: int, seconds: float, context: StepContext) -> None:
     from etcdpilot.etcd.errors import Compacted
 
     try:
-        await context.connection.client().kv.compact(revision, physical=True)
+        await context.connection.client().kv.compact(revision, physical=True, timeout=seconds)
     except Compacted:
         return  # the restore has already marked this revision as compacted
 

@@ -8,13 +8,12 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.last_runs import record_local_releases, record_running
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
 from etcdpilot.applying.rollback import roll_back
-from etcdpilot.applying.waits import answers
+from etcdpilot.applying.waits import answers, size_on_host
 from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.hosts.sizes import size_of
 from etcdpilot.model.adoption_steps import MoveIntoService
-from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_steps import StartLearner
 from etcdpilot.model.observation import EtcdObservation
@@ -97,11 +96,7 @@ async def start_learner(step: StartLearner, context: StepContext) -> AsyncIterat
 async def copied_so_far(name: str, context: StepContext) -> str:
     """Such as ` (12.0 of 500.0 MiB copied)`, from the size on its host: the member answers clients
     only when it has all data."""
-    try:
-        host = await context.hosts.host(name)
-        here = await size_of(host, f"{context.wanted.machine(name).paths.data}/member/snap")
-    except HostFailed:
-        return ""
+    here = await size_on_host(name, context)
     others = [
         status.value.db_size
         for _, status in (await ask(context.connection)).statuses

@@ -5,14 +5,16 @@ from __future__ import annotations
 import secrets
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
-from etcdpilot.applying.waits import answers
+from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.errors import Compacted, Unavailable, UnknownOutcome
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.answers import AlarmType, MemberStatus
+from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import LAGGING
@@ -26,10 +28,7 @@ if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
 COMPACTING_SECONDS = 300.0
-# Three times as long as on the slowest disk that was measured (146 MiB in 0.9 s, 4 GB in 15 s), and
-# at least a minute.
-SLOWEST_BYTES_A_SECOND = 50 * 2**20
-LEAST_SECONDS = 60.0
+LEAST_SECONDS = 60.0  # for a defragmentation
 PATIENCE = 120.0
 # The part of the quota that may be used. Otherwise the next writes would raise the alarm again.
 NEARLY_FULL = 0.95
@@ -39,10 +38,9 @@ SAME_FOR = 3  # equal results in a row, a quarter of a second apart, after which
 async def compact(step: CompactHistory, context: StepContext) -> None:
     """It is not an error if the revision is already compacted, or if the answer is lost: the next
     step waits until the compaction is finished."""
+    seconds = COMPACTING_SECONDS + await time_for_data(context)
     with suppress(Compacted, UnknownOutcome):
-        await context.connection.client().kv.compact(
-            step.revision, physical=True, timeout=COMPACTING_SECONDS
-        )
+        await context.connection.client().kv.compact(step.revision, physical=True, timeout=seconds)
 
 
 async def defragment(step: DefragmentMember, context: StepContext) -> AsyncIterator[str]:
@@ -52,7 +50,7 @@ async def defragment(step: DefragmentMember, context: StepContext) -> AsyncItera
         yield on
     before = await settled(step.member, context)
     require_member(step.member, before, context)
-    limit = max(LEAST_SECONDS, 3 * before.db_size / SLOWEST_BYTES_A_SECOND)
+    limit = LEAST_SECONDS + seconds_for(before.db_size)
     try:
         at = context.connection.client().at(context.connection.endpoints[step.member])
         await at.maintenance.defragment(timeout=limit)
@@ -119,11 +117,13 @@ async def caught_up(name: str, context: StepContext) -> AsyncIterator[str]:
     def too_late(_: str) -> ClusterFailed:
         return ClusterFailed(
             f"{name} does not catch up.",
-            why=f"It is more than {LAGGING} entries behind after {PATIENCE:.0f} s.",
+            why=f"It is more than {LAGGING} entries behind after more than {PATIENCE:.0f} s.",
             remedy="The remaining members were not changed. To see the state: etcdpilot status",
         )
 
-    async for on in until(behind, context.clock, PATIENCE, late=too_late):
+    async for on in until(
+        behind, context.clock, PATIENCE, late=too_late, more=partial(time_for_data, context)
+    ):
         yield on
 
 

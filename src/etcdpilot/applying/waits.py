@@ -8,9 +8,11 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.sizes import size_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.cluster import HostKind
-from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.deadlines import seconds_for
+from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import EtcdObservation
@@ -22,8 +24,8 @@ from etcdpilot.observing.services import why_not_running
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
-# The election timeout is random, a large database takes time to load, and a new member publishes
-# its client URL up to seven seconds late.
+# The election timeout is random, and a new member publishes its client URL up to seven seconds
+# late. A large database gets more time: `time_for_data`.
 DEADLINE = {HostKind.LOCAL: 60.0, HostKind.SSH: 120.0, HostKind.EXTERNAL: 120.0}
 FIRST_PAUSE, LONGEST_PAUSE = 0.01, 0.1
 CAUSE_EVERY = 1.0  # seconds between two checks why a member does not answer
@@ -41,6 +43,7 @@ async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator
     cluster."""
     began, pause = context.clock.monotonic(), FIRST_PAUSE
     known_since: float | None = None
+    for_data: float | None = None
     why = AskingWhy(context)
     if not context.recorded.formed:
         await all_listen(names, context)
@@ -67,7 +70,10 @@ async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator
                 yield waiting_for(names, silent, why.causes, observed)
             if known_since is not None and now - known_since >= why.stands:
                 raise did_not_start(why.causes)
-            if now - began > DEADLINE[context.wanted.kind]:
+            overdue = now - began - DEADLINE[context.wanted.kind]
+            if overdue > 0 and for_data is None:
+                for_data = await time_for_data(context, *silent)
+            if overdue > (for_data or 0):
                 raise did_not_start(
                     {name: why.causes.get(name) or reason(observed, name) for name in silent}
                 )
@@ -75,6 +81,25 @@ async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator
             pause = min(pause * 1.3, LONGEST_PAUSE)
     finally:
         await why.end()
+
+
+async def time_for_data(context: StepContext, *silent: str) -> float:
+    """Seconds that a member may need to load, receive or compact the largest database. If no member
+    answers, the data on the hosts of the `silent` ones is measured."""
+    statuses = (await ask(context.connection)).statuses
+    sizes = [status.value.db_size for _, status in statuses if isinstance(status, Known)]
+    if not sizes and context.wanted.has_hosts:
+        sizes = list(await gather_all(*(size_on_host(name, context) for name in silent)))
+    return seconds_for(max(sizes, default=0))
+
+
+async def size_on_host(name: str, context: StepContext) -> int:
+    """Of the member's database, with a snapshot that it is receiving. 0 if it is unknown."""
+    try:
+        host = await context.hosts.host(name)
+        return await size_of(host, f"{context.wanted.machine(name).paths.data}/member/snap")
+    except HostFailed:
+        return 0
 
 
 async def all_listen(names: tuple[str, ...], context: StepContext) -> None:

@@ -17,29 +17,13 @@ from etcdpilot.backups.catalogue import (
     manifest_path,
     read_manifest,
 )
+from etcdpilot.backups.comparing import compared_with
 from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.mvcc import read_revisions
-from etcdpilot.libs.snapshot.values import Expected, KeysHash, Manifest, Verdict
+from etcdpilot.libs.snapshot.values import Expected, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
-from etcdpilot.model.errors import ClusterFailed, SpecError
-from etcdpilot.model.knowledge import Known, Unknown
-
-HASH_SECONDS = 60.0  # the member reads all keys
-
-
-async def live_hash_of_keys(
-    connection: ClusterConnection, name: str, revision: int
-) -> Known[KeysHash] | Unknown:
-    """The hash that a member computes; Unknown if the revision has been compacted."""
-    try:
-        maintenance = connection.client().at(connection.endpoints[name]).maintenance
-        answer = await maintenance.hash_of_keys(revision, timeout=HASH_SECONDS)
-    except ClusterFailed as error:
-        return Unknown(error.why or error.what)
-    return Known(KeysHash(answer.hash, answer.revision, answer.compact_revision))
+from etcdpilot.model.errors import SpecError
 
 
 async def judge(path: Path, expected: Expected, *, hash_keys: bool = False) -> Verdict:
@@ -54,28 +38,10 @@ async def judge_against_cluster(
 ) -> Verdict:
     """The same, and compare its keys with those of a member, if that still has the revision."""
     name = await choose_source(connection)
-    status = (
-        await connection.client()
-        .at(connection.endpoints[name])
-        .maintenance.status(timeout=ANSWER_SECONDS)
-    )
-    expected = replace(expected, cluster_id=status.cluster_id)
-    try:
-        with BoltFile.open(path) as database:
-            revision = read_revisions(database).current
-    except (Corrupt, OSError):
-        return await judge(path, expected)
-    found = await live_hash_of_keys(connection, name, revision)
-    if isinstance(found, Known):
-        return await judge(path, replace(expected, hash_of_keys=found.value))
-    verdict = await judge(path, expected)
-    return replace(
-        verdict,
-        notes=(
-            *verdict.notes,
-            f"its keys were not compared with those of {name} at revision {revision}: {found.why}",
-        ),
-    )
+    member = connection.client().at(connection.endpoints[name])
+    status = await member.maintenance.status(timeout=ANSWER_SECONDS)
+    verdict = await judge(path, replace(expected, cluster_id=status.cluster_id))
+    return await compared_with(member, verdict, path, completely=True)
 
 
 def manifest_beside(path: Path) -> Manifest | None:

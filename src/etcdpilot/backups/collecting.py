@@ -10,9 +10,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import keep_backup
-from etcdpilot.backups.checking import live_hash_of_keys
+from etcdpilot.backups.comparing import compared_with
 from etcdpilot.backups.interface import SnapshotStore
-from etcdpilot.backups.saving import Saved, count_offline, draft_in, held_against
+from etcdpilot.backups.saving import Saved, count_offline, draft_in
 from etcdpilot.backups.source import ANSWER_SECONDS
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.interface import Host
@@ -134,28 +134,16 @@ async def collect_one(
             verify, draft.path, Expected(cluster_id=cluster_id), hash_keys=True
         )
         if is_present:
-            verdict = await compared(verdict, draft.path, connection, found.member, cluster_id)
+            member = connection.client().at(connection.endpoints[found.member])
+            verdict = await compared_with(member, verdict, draft.path)
         if not verdict.sound:
             return NotKept(
                 found.member, found.name, "\n".join(str(fault) for fault in verdict.faults)
             )
         manifest = await manifest_of(found, verdict, draft.path, connection, cluster, cluster_id)
         fresh = await keep_backup(store, manifest, draft.path)
-    return Saved(manifest, f"{store.url}/{manifest.snapshot_name}", verdict.notes, fresh)
-
-
-async def compared(
-    verdict: Verdict,
-    draft: Path,
-    connection: ClusterConnection,
-    member: str,
-    cluster_id: int | None,
-) -> Verdict:
-    """Also compare its keys with those of the member, if that still has the revision."""
-    if not verdict.sound or verdict.snapshot is None:
-        return verdict
-    live = await live_hash_of_keys(connection, member, verdict.snapshot.current_revision)
-    return await held_against(verdict, live, draft, Expected(cluster_id=cluster_id))
+    where = f"{store.url}/{manifest.snapshot_name}"
+    return Saved(manifest, where, verdict.notes, fresh, keys_compared=verdict.keys_compared)
 
 
 async def manifest_of(

@@ -13,7 +13,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_path
-from etcdpilot.backups.checking import live_hash_of_keys
+from etcdpilot.backups.comparing import compared_with
 from etcdpilot.backups.directory import give_name
 from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
 from etcdpilot.backups.source import ANSWER_SECONDS
@@ -21,13 +21,12 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.write_behind import WriteBehind
 from etcdpilot.files.writing import write_private
 from etcdpilot.libs.snapshot.arrival import Arrival
-from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
-from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.mvcc import live_count
 from etcdpilot.libs.snapshot.trailer import Trailer
-from etcdpilot.libs.snapshot.values import Expected, KeysHash, Manifest, Verdict
+from etcdpilot.libs.snapshot.values import Expected, KeysCompared, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.progress import Progress, report
 from etcdpilot.observing.clock import Clock
 
@@ -42,6 +41,7 @@ class Saved:
     notes: tuple[str, ...] = ()
     fresh: bool = True
     warnings: tuple[str, ...] = ()
+    keys_compared: KeysCompared = KeysCompared.NOT
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,10 +65,11 @@ async def save_to_store(
     """Take a snapshot from a member, verify it, and store it."""
     await store.require_usable()
     async with draft_in(store.drafts()) as draft:
-        manifest, notes = await _take(connection, member, cluster, draft, clock)
+        manifest, verdict = await _take(connection, member, cluster, draft, clock)
         manifest = replace(manifest, scheduled=scheduled)
         fresh = await keep_backup(store, manifest, draft.path)
-    return Saved(manifest, f"{store.url}/{manifest.snapshot_name}", notes, fresh)
+    where = f"{store.url}/{manifest.snapshot_name}"
+    return Saved(manifest, where, verdict.notes, fresh, keys_compared=verdict.keys_compared)
 
 
 async def save_to_file(
@@ -87,7 +88,7 @@ async def save_to_file(
                 remedy="Choose another name.",
             )
     async with draft_in(file.absolute().parent) as draft:
-        manifest, notes = await _take(connection, member, cluster, draft, clock)
+        manifest, verdict = await _take(connection, member, cluster, draft, clock)
         try:
             await asyncio.to_thread(give_name, draft.path, file.absolute())
         except OSError as error:
@@ -97,7 +98,7 @@ async def save_to_file(
         except OSError as error:
             file.unlink(missing_ok=True)  # otherwise, this name could not be used again
             raise _not_written(file, error) from None
-    return Saved(manifest, str(file), notes)
+    return Saved(manifest, str(file), verdict.notes, keys_compared=verdict.keys_compared)
 
 
 async def _take(
@@ -106,7 +107,7 @@ async def _take(
     cluster: str,
     draft: Draft,
     clock: Clock,
-) -> tuple[Manifest, tuple[str, ...]]:
+) -> tuple[Manifest, Verdict]:
     taken_at, begun = clock.now(), clock.monotonic()
     endpoint = connection.endpoints[member]
     status = await connection.client().at(endpoint).maintenance.status(timeout=ANSWER_SECONDS)
@@ -134,7 +135,7 @@ async def _take(
         duration=timedelta(seconds=round(clock.monotonic() - begun, 3)),
         endpoint=str(endpoint),
     )
-    return manifest, verdict.notes
+    return manifest, verdict
 
 
 async def _fetch_and_prove(
@@ -153,30 +154,11 @@ async def _fetch_and_prove(
     )
     try:
         await _stream(connection, member, draft, arrival)
-        live = await _live_hash(connection, member, draft.path)
     finally:
         arrival.end()
         verdict = await proving
-    return await held_against(verdict, live, draft.path, Expected(at_least=at_least), arrival)
-
-
-async def held_against(
-    verdict: Verdict,
-    live: Known[KeysHash] | Unknown,
-    draft: Path,
-    expected: Expected,
-    arrival: Arrival | None = None,
-) -> Verdict:
-    """Add the comparison with the member's keys to the result."""
-    if isinstance(live, Unknown):
-        note = f"its keys were not compared with those of the member: {live.why}"
-        return replace(verdict, notes=(*verdict.notes, note))
-    if verdict.hash_of_keys == live.value:
-        return verdict
-    # A different hash is an error, except after a compaction meanwhile. `verify` finds out which.
-    return await asyncio.to_thread(
-        verify, draft, replace(expected, hash_of_keys=live.value), arrival=arrival
-    )
+    source = connection.client().at(connection.endpoints[member])
+    return await compared_with(source, verdict, draft.path, arrival=arrival)
 
 
 async def _stream(
@@ -197,17 +179,6 @@ async def _stream(
         raise _not_written(draft.path, error) from None
     checked = bytes.fromhex(stream.sha256)
     arrival.end(Trailer(stream.size, bytes.fromhex(stream.file_sha256), checked, checked))
-
-
-async def _live_hash(
-    connection: ClusterConnection, member: str, draft: Path
-) -> Known[KeysHash] | Unknown:
-    try:
-        with BoltFile.open(draft) as database:
-            revision = read_revisions(database).current
-    except (Corrupt, OSError) as wrong:
-        return Unknown(str(wrong))
-    return await live_hash_of_keys(connection, member, revision)
 
 
 async def _count(connection: ClusterConnection, member: str, draft: Path, revision: int) -> int:

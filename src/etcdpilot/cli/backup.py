@@ -84,7 +84,8 @@ def save(
     scheduled: bool,
 ) -> None:
     """Take a backup from the healthiest member and verify it: checksum, structure, and the member's
-    own hash of keys."""
+    own hash of keys. If the database is above 32 MiB, a sample of keys is compared instead of the
+    hash, which would delay writes."""
     chosen = choose_cluster(file, state, external)
     place = target or store_for(chosen, file, state, url)
     saved = asyncio.run(take_backup(chosen, external, place, member, scheduled=scheduled))

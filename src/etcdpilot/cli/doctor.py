@@ -42,6 +42,11 @@ if TYPE_CHECKING:
     type=click.Path(dir_okay=False, writable=True, path_type=Path),
     help="Also write a report to attach to a ticket: FILE.html or FILE.md. The report contains no keys, values or secrets.",
 )
+@click.option(
+    "--compare-data",
+    is_flag=True,
+    help="Compare the keys of all members also if the database is large. Can take minutes; writes go on meanwhile.",
+)
 @with_endpoints
 def doctor(
     file: str | None,
@@ -49,6 +54,7 @@ def doctor(
     output: str,
     watch: bool,
     report: Path | None,
+    compare_data: bool,
     external: ExternalCluster,
 ) -> None:
     """Find out what is wrong with a cluster, why, and what to do. Changes nothing.
@@ -60,7 +66,12 @@ def doctor(
 
     if report is not None and report.suffix not in (".html", ".md"):
         raise SpecError(f"{report} must end with .html or .md.")
-    look = find_diagnosis(file, state, external)
+    if watch and compare_data:
+        raise SpecError(
+            "--watch and --compare-data cannot be combined.",
+            why="All keys would be read from every member again and again.",
+        )
+    look = find_diagnosis(file, state, external, compare_data=compare_data)
     if watch:
         asyncio.run(texts.watch(look, as_json=output == "json"))
     found = asyncio.run(once(look))
@@ -79,8 +90,13 @@ async def once(look: Look) -> Diagnosis:
     return await look(None)
 
 
-def find_diagnosis(file: str | None, state: str | None, external: ExternalCluster) -> Look:
+def find_diagnosis(
+    file: str | None, state: str | None, external: ExternalCluster, *, compare_data: bool = False
+) -> Look:
     """The function that examines the cluster. The password is asked for once, even with --watch."""
+    from etcdpilot.model.comparison import Effort
+
+    effort = Effort.COMPLETE if compare_data else None
     chosen = choose_cluster(file, state, external)
     if isinstance(chosen, ExternalCluster):
         config, name, options = chosen.config(), chosen.name, words_to_select(file, external)
@@ -88,7 +104,7 @@ def find_diagnosis(file: str | None, state: str | None, external: ExternalCluste
         async def from_outside(earlier: Diagnosis | None) -> Diagnosis:
             from etcdpilot.workflows.diagnose import diagnose_external_cluster
 
-            return await diagnose_external_cluster(config, options, name, earlier)
+            return await diagnose_external_cluster(config, options, name, earlier, effort=effort)
 
         return from_outside
 
@@ -97,6 +113,6 @@ def find_diagnosis(file: str | None, state: str | None, external: ExternalCluste
 
         async with opening.open_cluster(chosen.wanted, chosen.state) as context:
             external.log_in(context.connection)
-            return await diagnose.diagnose_cluster(context, earlier)
+            return await diagnose.diagnose_cluster(context, earlier, effort=effort)
 
     return with_hosts

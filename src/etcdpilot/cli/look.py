@@ -70,8 +70,9 @@ def say_what_to_do(found: Status, chosen: SelectedCluster | ExternalCluster) -> 
 def health(file: str | None, state: str | None, output: str, external: ExternalCluster) -> None:
     """Test reading and writing, and compare the data of all members. Exits with 1 if a test fails.
 
-    It reads through each voter (linearizable), writes and deletes a key, and compares the hash of
-    the keys on all members."""
+    It reads through each voter (linearizable), writes and deletes a key, and compares the keys of
+    all members. Writes go on meanwhile. From a database above 32 MiB, it reads every key from every
+    member, which can take minutes."""
     found = run_check(look_at_health(choose_cluster(file, state, external), external))
     if output == "json":
         click.echo(documents.dump(documents.health_document(found)))

@@ -14,7 +14,7 @@ from etcdpilot.console.text import clean, columns, mark, plural, printable, size
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange, PrefixSize
 from etcdpilot.libs.snapshot.table_values import Tables
-from etcdpilot.libs.snapshot.values import Manifest, Verdict
+from etcdpilot.libs.snapshot.values import KeysCompared, Manifest, Verdict
 from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
@@ -31,11 +31,17 @@ SIGNS = {
     ChangeKind.CHANGED: "~",
     ChangeKind.REWRITTEN: "=",
 }
+KEYS_COMPARED = {
+    KeysCompared.NOT: "hash of keys not compared",
+    KeysCompared.HASH: "same hash of keys as the member",
+    KeysCompared.PRESENT: "same keys as the member",
+    KeysCompared.SAMPLE: "a sample of its keys is the same on the member",
+}
 
 
 def saved_text(saved: Saved) -> str:
     manifest = saved.manifest
-    keys = "same hash of keys as the member" if not saved.notes else "hash of keys not compared"
+    keys = KEYS_COMPARED[saved.keys_compared]
     lines = [
         f"{mark(True)} {clean(saved.where)}" + ("" if saved.fresh else "  (already stored)"),
         f"  revision {manifest.revision}    {plural(manifest.keys, 'key')}    {size(manifest.size)}"
@@ -49,6 +55,7 @@ def saved_document(saved: Saved) -> dict[str, Any]:
     return {
         "where": saved.where,
         "fresh": saved.fresh,
+        "keys_compared": saved.keys_compared.value,
         "notes": list(saved.notes),
         "warnings": list(saved.warnings),
         "manifest": saved.manifest.to_json(),
@@ -139,7 +146,7 @@ def verdict_text(name: str, verdict: Verdict) -> str:
     head = f"{mark(verdict.sound)} {clean(name)}: {what}"
     if snapshot is not None:
         head += f"    revision {snapshot.current_revision}    hash {snapshot.hash_text}    {size(verdict.size)}"
-    if verdict.hash_of_keys is not None and verdict.sound:
+    if verdict.keys_compared is not KeysCompared.NOT and verdict.sound:
         head += "    same keys as the cluster"
     lines = [f"    {clean(str(fault))}" for fault in verdict.faults] + [
         f"  ! {clean(note)}" for note in verdict.notes
@@ -166,6 +173,7 @@ def verdict_document(name: str, verdict: Verdict) -> dict[str, Any]:
         "hash_of_keys": keys
         and {"hash": keys.hash, "revision": keys.revision, "compacted": keys.compact_revision},
         "same_cluster": verdict.same_cluster,
+        "keys_compared": verdict.keys_compared.value,
     }
 
 

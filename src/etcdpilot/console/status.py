@@ -145,4 +145,5 @@ def health_text(health: Health) -> str:
     for proof in health.proofs:
         why = f": {clean(proof.why)}" if proof.why else ""
         lines.append(f"{mark(proof.holds)} {clean(proof.title)}{why}")
-    return "\n".join([*lines, "healthy, verified" if health.healthy else NOT_HEALTHY])
+    advice = f"{NOT_HEALTHY} --compare-data" if health.data_differs else NOT_HEALTHY
+    return "\n".join([*lines, "healthy, verified" if health.healthy else advice])

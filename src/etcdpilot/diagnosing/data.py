@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import (
@@ -25,6 +25,7 @@ from etcdpilot.diagnosing.thresholds import (
 )
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.answers import Alarm, AlarmType, MemberStatus
+from etcdpilot.model.comparison import Digest, differences
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -32,33 +33,26 @@ from etcdpilot.model.restoring import DEFAULT_QUOTA
 from etcdpilot.model.sentences import listed
 
 
-def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Hashes can be compared only at one revision, and after the same compaction. A member counts
-    once, even if several endpoints lead to it."""
-    hashes = {
+def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:
+    """A member counts once, even if several endpoints lead to it."""
+    return {
         member.name: member.hash.value
         for member in members_of(evidence)
         if isinstance(member.hash, Known)
     }
-    groups: dict[tuple[int, int], list[str]] = defaultdict(list)
-    for name, found in hashes.items():
-        groups[found.revision, found.compact_revision].append(name)
-    for (revision, _), names in groups.items():
-        by_hash = Counter(hashes[name].hash for name in names)
-        if len(by_hash) < 2:
-            continue
-        common, times = by_hash.most_common(1)[0]
-        minority = [name for name in names if hashes[name].hash != common]
-        clear = times > len(names) - times
-        hashes_text = ", ".join(f"{name} {hashes[name].hash:08x}" for name in names)
+
+
+def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
+    for difference in differences(digests_in(evidence)):
+        outliers = difference.outliers
         yield Finding(
             "DATA-002",
             Severity.CRITICAL,
-            listed(tuple(minority)) if clear else CLUSTER,
-            f"The members hold different keys or values. Hashes at revision {revision}: {hashes_text}.",
+            listed(outliers) if outliers else CLUSTER,
+            f"The members hold different keys or values. Hashes {difference.text}.",
             "What a client reads depends on the member that it asks. etcd itself does not notice this.",
-            replacing(evidence, minority[0])
-            if clear
+            replacing(evidence, outliers[0])
+            if outliers
             else "Save a backup of each member first, and compare them: etcdpilot backup diff. Then keep the right "
             "member, and replace the others.",
         )

@@ -13,7 +13,8 @@ from etcdpilot.model.knowledge import Known, Unknown
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from datetime import datetime
 
-    from etcdpilot.model.answers import Alarm, HashOfKeys, MemberEntry, MemberStatus
+    from etcdpilot.model.answers import Alarm, MemberEntry, MemberStatus
+    from etcdpilot.model.comparison import Digest
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.handshakes import Handshake
     from etcdpilot.model.observation import HostObservation
@@ -95,7 +96,7 @@ class MemberEvidence:
     status: Known[MemberStatus] | Unknown = NOT_ASKED
     read: Known[bool] | Unknown = NOT_ASKED
     listed: Known[tuple[MemberEntry, ...]] | Unknown = NOT_ASKED
-    hash: Known[HashOfKeys] | Unknown = NOT_ASKED
+    hash: Known[Digest] | Unknown = NOT_ASKED
     metrics: Known[MemberMetrics] | Unknown = NOT_ASKED
     arguments: Known[tuple[str, ...]] | Unknown = NOT_ASKED  # of its command line, without argv[0]
     clock: Known[float] | Unknown = NOT_ASKED  # seconds that it is ahead of this machine

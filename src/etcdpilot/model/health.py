@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
 
+SAME_DATA = "same data on all members that answer"
+
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """One check, and why it failed. `where`: a member, or empty for the cluster."""
+    """One check, and why it failed. `where`: a member, or empty for the cluster. `checked`:
+    False if it does not hold because it could not be made."""
 
     what: str
     where: str
     holds: bool
     why: str = ""
+    checked: bool = True
 
     @property
     def title(self) -> str:
@@ -26,3 +30,9 @@ class Health:
     @property
     def healthy(self) -> bool:
         return bool(self.proofs) and all(proof.holds for proof in self.proofs)
+
+    @property
+    def data_differs(self) -> bool:
+        return any(
+            each.what == SAME_DATA and each.checked and not each.holds for each in self.proofs
+        )

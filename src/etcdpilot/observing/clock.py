@@ -44,12 +44,14 @@ async def until(
     late: Callable[[str], EtcdpilotError] | None = None,
     passing: tuple[type[EtcdpilotError], ...] = (),
     pause: float = 0.1,
+    more: Callable[[], Awaitable[float]] | None = None,
 ) -> AsyncIterator[str]:
     """Call `check` until it returns an empty text. Each text, which says what is missing, is
     yielded.
 
     Errors of the types in `passing` mean "not yet". After `seconds`, the last such error is raised,
     or the error that `late` makes from the last text. Without either, the wait just ends.
+    `more` is asked once, after `seconds`, how many further seconds the size of the data justifies.
     """
     end = clock.monotonic() + seconds
     while True:
@@ -60,6 +62,8 @@ async def until(
             failed, missing = error, error.why or error.what
         if not missing:
             return
+        if clock.monotonic() > end and more is not None:
+            end, more = end + await more(), None
         if clock.monotonic() > end:
             if failed is None and late is not None:
                 failed = late(missing)

@@ -17,13 +17,15 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.answers import HashOfKeys, MemberEntry, MemberStatus
+from etcdpilot.model.answers import Alarm, AlarmType, MemberEntry, MemberStatus
 from etcdpilot.model.cluster import Roster
+from etcdpilot.model.comparison import Digest, Effort
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.handshakes import HandshakeOutcome
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.observing.digests import Source, digests_of
 from etcdpilot.observing.external import names_of, way_to
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.members import (
@@ -44,10 +46,6 @@ Value = TypeVar("Value")
 Certificates = tuple[Finding, ...]
 # How members are reached, by the URLs that messages show: some are behind a tunnel.
 Ways = dict[str, Endpoint]
-# To hash its keys, a member reads all of them. Above this size, only `health` and an explicit
-# request do that.
-LARGEST_TO_HASH = 256 * 2**20
-HASH_SECONDS, LONGEST_HASH_SECONDS = 2.0, 120.0
 ACCEPT_SECONDS = 0.5
 # What a handshake without our certificate shows of a listener that may answer a patient client.
 HANGING = (
@@ -62,22 +60,20 @@ async def look_at_members(
     roster: Roster | None = None,
     certificates: Certificates | None = None,
     *,
-    hash_all: bool = False,
+    effort: Effort = Effort.BRIEF,
 ) -> ClusterEvidence:
     """Every endpoint of the connection, and every other member that the cluster lists.
 
     Without a roster, members are called as they call themselves, and the certificates that they
     show are judged: there are no files to be read. `certificates`: what an earlier look found about
-    them; members write a line into their logs each time. `hash_all`: compare large databases, too.
+    them; members write a line into their logs each time. `effort`: for comparing their data.
     """
     await connection.listening()  # tells how far they are
     within = time_to_answer(connection, ANSWER_SECONDS)
-    found = await look_within(connection, roster, certificates, within, hash_all=hash_all)
+    found = await look_within(connection, roster, certificates, within, effort=effort)
     if isinstance(found.entries, Unknown) and any(map(hangs, found.members)):
         # The ports accept connections, but no member answers. This machine may be overloaded.
-        return await look_within(
-            connection, roster, certificates, LONGEST_SECONDS, hash_all=hash_all
-        )
+        return await look_within(connection, roster, certificates, LONGEST_SECONDS, effort=effort)
     return found
 
 
@@ -92,7 +88,7 @@ async def look_within(
     certificates: Certificates | None,
     within: float,
     *,
-    hash_all: bool,
+    effort: Effort,
 ) -> ClusterEvidence:
     client, context = connection.client(), context_of(connection)
     ways: Ways = {}
@@ -134,7 +130,7 @@ async def look_within(
     own = connection.credentials
     judged = members if roster is None and certificates is None else ()
     hashes, served = await asyncio.gather(
-        hashes_of(client, tuple(members), ways, hash_all=hash_all),
+        hashes_of(client, members, ways, effort, alarms),
         served_certificate_findings(judged, own, now),
     )
     return ClusterEvidence(
@@ -405,26 +401,21 @@ def read_clock(found: Known[Page] | Unknown) -> Known[float] | Unknown:
 
 
 async def hashes_of(
-    client: Client, members: tuple[MemberEvidence, ...], ways: Ways, *, hash_all: bool
-) -> list[Known[HashOfKeys] | Unknown]:
+    client: Client,
+    members: Sequence[MemberEvidence],
+    ways: Ways,
+    effort: Effort,
+    alarms: Known[tuple[Alarm, ...]] | Unknown,
+) -> list[Known[Digest] | Unknown]:
     """The hash of the keys of each, at a revision that all of them have."""
-    statuses = {
-        member.name: member.status.value for member in members if isinstance(member.status, Known)
+    sources = {
+        member.name: Source(client.at(ways[member.url]), member.status.value)
+        for member in members
+        if isinstance(member.status, Known)
     }
-    if len({status.cluster_id for status in statuses.values()}) > 1:
-        return [Unknown("they belong to different clusters")] * len(members)
-    if len(statuses) < 2:
+    if len(sources) < 2:
         return [Unknown("there is nothing to compare it with")] * len(members)
-    is_large = max(status.db_size_in_use for status in statuses.values()) > LARGEST_TO_HASH
-    if is_large and not hash_all:
-        return [Unknown("the database is large; run etcdpilot health")] * len(members)
-    revision = min(status.revision for status in statuses.values())
-    within = LONGEST_HASH_SECONDS if is_large else HASH_SECONDS
-
-    async def hash_of(member: MemberEvidence) -> Known[HashOfKeys] | Unknown:
-        if member.name not in statuses:
-            return Unknown("it does not answer")
-        pinned = client.at(ways[member.url])
-        return await asked(lambda: pinned.maintenance.hash_of_keys(revision, timeout=within))
-
-    return await asyncio.gather(*map(hash_of, members))
+    raised = alarms.value if isinstance(alarms, Known) else ()
+    is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in raised)
+    digests = await digests_of(sources, effort, writes_are_refused=is_corrupt)
+    return [digests.get(member.name, Unknown("it does not answer")) for member in members]

@@ -153,7 +153,7 @@ def no_quorum(observed: Observation) -> Iterator[Refusal]:
 
 def ill_health(observed: Observation) -> Iterator[Refusal]:
     """Refused if the cluster could not continue without one member."""
-    wait = "To see which member differs, and what to do:\n    etcdpilot doctor"
+    wait = "To see which member differs, and what to do:\n    etcdpilot doctor --compare-data"
     yield from no_quorum(observed)
     down = [name for name, state in observed.membership.states if state is MemberState.DOWN]
     if down:

@@ -11,12 +11,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
-from etcdpilot.diagnosing.data import different_revisions
+from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.cluster import HostKind
+from etcdpilot.model.comparison import Effort
 from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.evidence import DesiredState, HostEvidence
 from etcdpilot.model.findings import Finding, Severity
@@ -54,14 +55,15 @@ async def diagnose_external_cluster(
     name: str = "",
     earlier: Diagnosis | None = None,
     *,
-    hash_all: bool = False,
+    effort: Effort | None = None,
 ) -> Diagnosis:
     """Of a cluster that is known by its endpoints. `options` are the words that select it in
     commands."""
     known = with_recent_certificates(earlier)
     async with open_endpoints(config) as connection:
         certificates = known.findings if known else None
-        evidence = await ask_members(connection, certificates=certificates, hash_all=hash_all)
+        effort = effort or effort_after(earlier)
+        evidence = await ask_members(connection, certificates=certificates, effort=effort)
         if any(is_denied(each.status) for each in evidence.members):
             await require_permission(connection)
     here = [
@@ -87,13 +89,13 @@ async def ask_members(
     roster: Roster | None = None,
     certificates: tuple[Finding, ...] | None = None,
     *,
-    hash_all: bool = False,
+    effort: Effort = Effort.BRIEF,
 ) -> ClusterEvidence:
     """Twice if their revisions differ: etcd does not read its revision and its log index at one
     moment."""
-    found = await look_at_members(connection, roster, certificates, hash_all=hash_all)
+    found = await look_at_members(connection, roster, certificates, effort=effort)
     if any(different_revisions(found)):
-        return await look_at_members(connection, roster, found.findings, hash_all=hash_all)
+        return await look_at_members(connection, roster, found.findings, effort=effort)
     return found
 
 
@@ -114,14 +116,16 @@ def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
                 yield member.name, free_bytes(data)
 
 
-async def diagnose_members(context: ClusterContext, *, hash_all: bool = False) -> Diagnosis:
+async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.NONE) -> Diagnosis:
     """What the members of a cluster file say, without a look at their hosts: quick, and without
     logins."""
-    evidence = await ask_members(context.connection, context.wanted.roster, (), hash_all=hash_all)
+    evidence = await ask_members(context.connection, context.wanted.roster, (), effort=effort)
     return diagnosis_of(replace(evidence, managed=True))
 
 
-async def diagnose_cluster(context: ClusterContext, earlier: Diagnosis | None = None) -> Diagnosis:
+async def diagnose_cluster(
+    context: ClusterContext, earlier: Diagnosis | None = None, *, effort: Effort | None = None
+) -> Diagnosis:
     """Of the cluster of a cluster file, including its hosts and the state directory."""
     from etcdpilot.model.plans import PlanningInput
     from etcdpilot.observing.recorded_state import remember
@@ -135,7 +139,9 @@ async def diagnose_cluster(context: ClusterContext, earlier: Diagnosis | None = 
     schedules = kept_schedules(context.wanted, recorded)
     asked = {name: (*each, *schedules.get(name, ())) for name, each in files.items()}
     evidence, certificates, returned, hosts = await asyncio.gather(
-        ask_members(context.connection, context.wanted.roster),
+        ask_members(
+            context.connection, context.wanted.roster, effort=effort or effort_after(earlier)
+        ),
         certificate_findings(context, known),
         returned_hosts(context),
         look_at_hosts(context, asked),
@@ -278,6 +284,13 @@ async def returned_hosts(context: ClusterContext) -> tuple[Finding, ...]:
         for machine, installed in zip(machines, there, strict=True)
         if installed
     )
+
+
+def effort_after(earlier: Diagnosis | None) -> Effort:
+    """Repeated looks read the keys as seldom as the certificates, or until a difference is gone."""
+    if earlier is None or any(different_data(earlier.evidence)):
+        return Effort.BRIEF
+    return Effort.NONE if with_recent_certificates(earlier) else Effort.BRIEF
 
 
 def with_recent_certificates(earlier: Diagnosis | None) -> ClusterEvidence | None:

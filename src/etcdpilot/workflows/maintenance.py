@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
+from etcdpilot.model.health import SAME_DATA
 from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange
@@ -116,19 +117,20 @@ async def defragment(cluster: MaintainedCluster) -> TaskResult:
 
 
 async def compare_data(cluster: MaintainedCluster) -> TaskResult:
-    """The hashes of all keys. Members that do not answer are for `doctor` to report."""
-    from etcdpilot.applying.health import EQUAL_HASHES
+    """Members that do not answer are for `doctor` to report."""
     from etcdpilot.workflows.status import health_of_cluster
 
     async with cluster.opened() as context:
         health = await health_of_cluster(context)
-    found = next((each for each in health.proofs if each.what == EQUAL_HASHES), None)
+    found = next((each for each in health.proofs if each.what == SAME_DATA), None)
     if found is None:
         return TaskResult(Task.COMPARE, Outcome.WAITING, "No member answers reads.")
     if found.holds:
         return done(Task.COMPARE, "all members that answer have the same data")
     what = "The data of the members was compared, and is not equal."
-    remedy = "To see which member differs, and what to do:\n    etcdpilot doctor"
+    if not found.checked:
+        what = "The data of the members could not be compared."
+    remedy = "To see the cause, and what to do:\n    etcdpilot doctor --compare-data"
     trouble = Trouble(Task.COMPARE.value, what, found.why, remedy)
     return TaskResult(Task.COMPARE, Outcome.FAILED, what, (trouble,))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import NoReturn
@@ -19,6 +20,10 @@ from etcdpilot.features.monitor.metrics import metrics_of
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.progress import ignore, listener
+
+HOUR, DAY = 3600.0, 86400.0
+SHARE_OF_TIME = 0.002  # in which members are read for the comparison
 
 
 class Latest(Collector):
@@ -52,12 +57,33 @@ async def serve(looks: RepeatedLook, listen: str, every: float) -> NoReturn:
     latest.metrics = tuple(metrics_of(await looks.look()))
     start(listen, registry)
     click.echo(f"Metrics: http://{listen}/metrics", err=True)
+    comparing = asyncio.create_task(compare_seldom(looks, every))
     while True:
         await asyncio.sleep(every)
+        if comparing.done():
+            comparing.result()  # raises what has ended it
         try:
             latest.metrics = tuple(metrics_of(await looks.look()))
         except EtcdpilotError as error:
-            print(f"! {clean(f'{error.what} {error.why}')}".rstrip(), file=sys.stderr)
+            warn(error)
+
+
+async def compare_seldom(looks: RepeatedLook, pause: float) -> NoReturn:
+    """Beside the looks, because it takes minutes for a large database. The longer it takes, the
+    more seldom it is done, unless a difference has to be checked again."""
+    listener.set(ignore)
+    while True:
+        await asyncio.sleep(pause)
+        began, pause = time.monotonic(), HOUR
+        try:
+            if await looks.compare_completely():
+                pause = min(DAY, max(HOUR, (time.monotonic() - began) / SHARE_OF_TIME))
+        except EtcdpilotError as error:
+            warn(error)
+
+
+def warn(error: EtcdpilotError) -> None:
+    print(f"! {clean(f'{error.what} {error.why}')}".rstrip(), file=sys.stderr)
 
 
 def start(listen: str, registry: CollectorRegistry) -> None:

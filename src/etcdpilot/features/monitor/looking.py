@@ -18,14 +18,14 @@ from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, words_to_select
 from etcdpilot.console.selecting import SelectedCluster, select_cluster
 from etcdpilot.console.text import clean
-from etcdpilot.diagnosing.cluster_state import members_of, statuses_of
-from etcdpilot.diagnosing.data import quota_of
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.data import digests_in, quota_of
 from etcdpilot.diagnosing.forecast import days_until_full
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.comparison import Effort, comparable
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.knowledge import Known
 from etcdpilot.state.last_backup import read_last_backup
 from etcdpilot.state.sizes import record_size
 from etcdpilot.workflows import certificates, opening
@@ -77,7 +77,6 @@ class RepeatedLook:
         self._name = "" if isinstance(self._chosen, SelectedCluster) else self._chosen.name
         self._words = words_to_select(file, external)
         self._full: Diagnosis | None = None  # the last one, with a look at hosts if there are any
-        self._compared: datetime | None = None  # databases of every size
         self._difference = DataDifference()
         self._certificates: Seldom[tuple[CertificateRow, ...]] = Seldom(HOURLY)
         self._backups: Seldom[KnownBackups | None] = Seldom(HOURLY)
@@ -99,6 +98,20 @@ class RepeatedLook:
             self._days_until_full,
         )
 
+    async def compare_completely(self) -> bool:
+        """Compare the data whatever its size, for the following looks. Whether it is the same."""
+        if isinstance(self._chosen, SelectedCluster):
+            chosen = select_cluster(str(self._chosen.file), str(self._chosen.state))
+            async with opening.open_cluster(chosen.wanted, chosen.state) as context:
+                self._options.log_in(context.connection)
+                found = await diagnose_members(context, effort=Effort.COMPLETE)
+        else:
+            found = await diagnose_external_cluster(
+                self._chosen.config(), self._words, self._name, self._full, effort=Effort.COMPLETE
+            )
+        self._difference = self._difference.after(found)
+        return bool(self._difference.equal)
+
     async def _with_hosts(self, chosen: SelectedCluster, now: datetime) -> Diagnosis:
         chosen = select_cluster(str(chosen.file), str(chosen.state))  # the file may have changed
         async with opening.open_cluster(chosen.wanted, chosen.state) as context:
@@ -107,7 +120,7 @@ class RepeatedLook:
                 self._full = found = await diagnose_cluster(context)
             else:
                 assert self._full is not None
-                quick = await diagnose_members(context, hash_all=self._may_hash_all(now))
+                quick = await diagnose_members(context)
                 found = with_findings_of_hosts(quick, self._full)
             await self._look_seldom(context, found, has_file=True)
         return found
@@ -115,7 +128,7 @@ class RepeatedLook:
     async def _from_outside(self, chosen: ExternalCluster, now: datetime) -> Diagnosis:
         config = chosen.config()
         self._full = found = await diagnose_external_cluster(
-            config, self._words, self._name, self._full, hash_all=self._may_hash_all(now)
+            config, self._words, self._name, self._full
         )
         if any(each.answers for each in found.evidence.members):
             self._name = found.evidence.name  # members that are all down do not tell it
@@ -125,12 +138,6 @@ class RepeatedLook:
 
     def _is_old(self, now: datetime) -> bool:
         return self._full is None or now - self._full.evidence.now >= HOSTS_EVERY
-
-    def _may_hash_all(self, now: datetime) -> bool:
-        if self._compared is not None and now - self._compared < HOURLY:
-            return False
-        self._compared = now
-        return True
 
     async def _look_seldom(
         self, context: ClusterContext, found: Diagnosis, *, has_file: bool
@@ -163,17 +170,13 @@ def with_findings_of_hosts(found: Diagnosis, full: Diagnosis) -> Diagnosis:
 @dataclass(frozen=True, slots=True)
 class DataDifference:
     """Whether all members hold the same data, as the last comparison found: large databases are
-    compared once an hour."""
+    compared seldom."""
 
     equal: bool | None = None
     findings: tuple[Finding, ...] = ()
 
     def after(self, found: Diagnosis) -> DataDifference:
-        hashes = [
-            each.hash.value for each in members_of(found.evidence) if isinstance(each.hash, Known)
-        ]
-        comparable = {(each.revision, each.compact_revision) for each in hashes}
-        if len(comparable) == len(hashes):
+        if not comparable(digests_in(found.evidence)):
             return self
         different = tuple(each for each in found.findings if each.rule == DIFFERENT_DATA)
         return DataDifference(not different, different)

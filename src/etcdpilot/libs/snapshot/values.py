@@ -194,7 +194,7 @@ class FaultKind(Enum):
     )
     WRONG_CLUSTER = "wrong cluster"
     OLDER = "older"  # its revision is below what was asked for
-    KEYS_DIFFER = "keys differ"  # its hash of keys is not the one the cluster gave at that revision
+    KEYS_DIFFER = "keys differ"  # its keys are not those of the cluster at that revision
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,6 +218,15 @@ class Expected:
     hash_of_keys: KeysHash | None = None  # as the live cluster gave it
 
 
+class KeysCompared(Enum):
+    """How the keys of a file were compared with those of a member."""
+
+    NOT = "not"
+    HASH = "hash"  # etcd's hash of keys, which includes old revisions
+    PRESENT = "present keys"
+    SAMPLE = "sample"
+
+
 @dataclass(frozen=True, slots=True)
 class Verdict:
     """Whether a file is a good snapshot, and everything that is wrong with it; `snapshot` is None
@@ -230,6 +239,7 @@ class Verdict:
     hash_of_keys: KeysHash | None = None
     same_cluster: bool | None = None  # None: not asked, or the file does not show it
     notes: tuple[str, ...] = ()  # what could not be compared, and why
+    keys_compared: KeysCompared = KeysCompared.NOT
 
     @property
     def sound(self) -> bool:
