@@ -102,15 +102,13 @@ async def require_gone(names: tuple[str, ...], restore: Restore, context: StepCo
 
 async def require_silence(restore: Restore, context: StepContext) -> None:
     """Refused if a member of the old cluster still answers."""
-    outputs = {
-        name: status.value
-        for name, status in (await ask(context.connection)).statuses
-        if isinstance(status, Known)
+    observed = await ask(context.connection)
+    strays = {
+        name
+        for name, status in observed.statuses
+        if isinstance(status, Known) and as_hex(status.value.cluster_id) != restore.cluster_id
     }
-    refuse_strays(
-        {name for name, each in outputs.items() if as_hex(each.cluster_id) != restore.cluster_id},
-        restore,
-    )
+    refuse_strays(strays | {each.name for each in observed.returned}, restore)
 
 
 def refuse_strays(names: set[str], restore: Restore) -> None:

@@ -10,6 +10,7 @@ from etcdpilot.model.answers import MemberStatus
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.membership import LAGGING
+from etcdpilot.observing.members import note_cluster
 
 ANSWER_SECONDS = 3.0
 
@@ -60,7 +61,8 @@ async def statuses_of(connection: ClusterConnection) -> Mapping[str, Known[Membe
                 .at(connection.endpoints[name])
                 .maintenance.status(timeout=ANSWER_SECONDS)
             )
-            return Known(await status)
+            answer = await status
+            return note_cluster(connection, name, answer) or Known(answer)
         except ClusterFailed as error:
             return Unknown(error.why or error.what)
 

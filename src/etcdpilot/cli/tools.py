@@ -29,6 +29,7 @@ from etcdpilot.releases.etcdctl import (
     leave_to_user,
     require_v2,
 )
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import PASSWORDS, password_of, root_password
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ def ctl(file: str | None, state: str | None, arguments: tuple[str, ...]) -> None
         sys.exit(
             asyncio.run(run_through_hosts(chosen, [tool, *arguments], variables, use_v2=use_v2))
         )
-    target = access(chosen)
+    target = replace(access(chosen), endpoints=without_old_members(chosen))
     if takes_one_endpoint(arguments):
         import asyncio
 
@@ -67,6 +68,19 @@ def ctl(file: str | None, state: str | None, arguments: tuple[str, ...]) -> None
     settings |= root_login(chosen, arguments)
     # The process itself becomes etcdctl: its input, output and exit code are etcdctl's own.
     os.execve(tool, [tool, *arguments], {**variables, **settings})
+
+
+def without_old_members(chosen: SelectedCluster) -> tuple[str, ...]:
+    """The client URLs. Not of members that have missed a restore: the old cluster may answer."""
+    state = StateFolder(chosen.state)
+    if not state.was_restored:
+        return chosen.wanted.client_urls
+    from etcdpilot.observing.recorded_state import may_have_missed_a_restore
+
+    old = may_have_missed_a_restore(state, chosen.wanted.names)
+    urls = {url for name in old for url in chosen.wanted.member(name).advertise_client_urls}
+    own = tuple(url for url in chosen.wanted.client_urls if url not in urls)
+    return own or chosen.wanted.client_urls
 
 
 def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[str, str]:
@@ -158,7 +172,8 @@ async def run_through_hosts(
     from etcdpilot.workflows import opening
 
     async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
-        members = context.wanted.members
+        avoided, members = context.connection.avoided, context.wanted.members
+        members = tuple(each for each in members if each.name not in avoided) or members
         if takes_one_endpoint(argv[1:]):
             members = (context.wanted.member(await choose_source(context.connection)),)
         urls = [

@@ -6,6 +6,7 @@ from datetime import timedelta
 from textwrap import indent
 
 from etcdpilot.console.text import clean, columns, mark, marked, size, wrapped
+from etcdpilot.diagnosing import returned
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.health import Health
 from etcdpilot.model.learners import without_learners
@@ -61,6 +62,8 @@ def worst_text(status: Status) -> str:
     found = status.worst
     if found is None:
         return ""
+    if found.rule == returned.RULE:
+        return f"{wrapped('! ', f'{clean(found.what)} {found.why}')}\n  {found.remedy}"
     more = "  To see all findings, and what to do, use `doctor` in place of `status`."
     if any(row.name == found.where and row.errors for row in status.members):
         return more  # `status_text` has said what is wrong with this member
@@ -68,14 +71,16 @@ def worst_text(status: Status) -> str:
 
 
 def suggested_commands(status: Status, wanted: ClusterSpec) -> list[str]:
-    """What to type if members of the cluster file are down. Empty if none is."""
+    """What to type if members of the cluster file are down or absent. Empty if none is."""
+    if status.returned:
+        return []  # `worst_text` says it
     down = [
         row.name
         for row in status.members
         if row.state == MemberState.DOWN.value and row.name in wanted.names
     ]
     if not down:
-        return []
+        return joining_commands(status)
     if wanted.kind is HostKind.LOCAL:
         return ["  To start what is down:  etcdpilot up"]
     one = len(down) == 1
@@ -90,6 +95,14 @@ def suggested_commands(status: Status, wanted: ClusterSpec) -> list[str]:
         for name in down
     )
     return [*lines, *(indent(workable(each, first), "  ") for each in replacing)]
+
+
+def joining_commands(status: Status) -> list[str]:
+    """For members that the cluster does not have, as after a recovery without them."""
+    absent = tuple(row.name for row in status.members if row.state == MemberState.ABSENT.value)
+    if not absent or not status.quorum.holds:
+        return []
+    return [f"  To let {clean(listed(absent))} join the cluster:  etcdpilot apply"]
 
 
 def backups_text(backups: Backups) -> str:

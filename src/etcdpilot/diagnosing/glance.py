@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from etcdpilot.diagnosing import data, identity, membership
+from etcdpilot.diagnosing import data, identity, membership, returned
 from etcdpilot.diagnosing.cluster_state import with_workable_advice
 from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding, Severity
@@ -13,6 +13,7 @@ from etcdpilot.model.observation import EtcdObservation
 from etcdpilot.model.status import MemberRow, Status
 
 RULES = (
+    returned.returned_members,
     data.no_space,
     data.corrupt,
     identity.several_clusters,
@@ -26,10 +27,11 @@ RULES = (
 
 def worst_at_a_glance(status: Status, now: datetime, *, managed: bool) -> Finding | None:
     """None if nothing deserves attention. Without a quorum, `status` says so itself."""
-    if status.observed is None or not status.quorum.holds:
+    if status.observed is None:
         return None
     evidence = evidence_of(status, status.observed, now, managed=managed)
-    found = with_workable_advice((each for rule in RULES for each in rule(evidence)), evidence)
+    rules = RULES if status.quorum.holds else returned.RULES
+    found = with_workable_advice((each for rule in rules for each in rule(evidence)), evidence)
     problems = [finding for finding in found if finding.severity is not Severity.INFO]
     return min(problems, key=lambda finding: finding.severity.rank, default=None)
 
@@ -44,6 +46,7 @@ def evidence_of(
         entries=observed.members,
         alarms=Known(observed.alarms),
         managed=managed,
+        returned=status.returned,
     )
 
 

@@ -13,6 +13,7 @@ from etcdpilot.diagnosing import (
     identity,
     membership,
     options,
+    returned,
     speed,
     versions,
 )
@@ -29,6 +30,7 @@ NOT_SHOWN = (
 # Of two findings of the same severity, the one whose rule comes first is shown first: causes before
 # their consequences.
 RULES: tuple[Rule, ...] = (
+    *returned.RULES,
     *identity.RULES,
     *desired.RULES,
     *options.RULES,

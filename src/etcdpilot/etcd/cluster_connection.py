@@ -56,8 +56,15 @@ class ClusterConnection:
         user: str | None = None,
         password: str = "",
         maybe_plain: Iterable[str] = (),
+        former_ids: frozenset[str] = frozenset(),
+        avoided: Iterable[str] = (),
     ) -> None:
-        """`maybe_plain`: members with https URLs that may still use http."""
+        """`maybe_plain`: members with https URLs that may still use http.
+
+        `former_ids`: of this cluster before restores, in hex. `avoided`: members that may still
+        have one of them. The client uses those only for calls that name them.
+        """
+        self.former_ids, self.avoided = former_ids, frozenset(avoided)
         self.endpoints = {name: Endpoint.parse(url) for name, url in urls.items()}
         self.maybe_plain = {
             *maybe_plain,
@@ -80,7 +87,20 @@ class ClusterConnection:
         self.endpoints = dict(endpoints)
         self.maybe_plain = {name for name, each in endpoints.items() if not each.secure}
         if self._client is not None:
-            self._client._calls.use(tuple(dict.fromkeys(endpoints.values())))
+            self._client._calls.use(self.usable)
+
+    @property
+    def usable(self) -> tuple[Endpoint, ...]:
+        """The endpoints for calls that any member may answer. A client needs at least one."""
+        own = [way for name, way in self.endpoints.items() if name not in self.avoided]
+        return tuple(dict.fromkeys(own or self.endpoints.values()))
+
+    def avoid(self, name: str, *, avoided: bool) -> None:
+        """After this member has answered with a former cluster ID, or with another one."""
+        if avoided != (name in self.avoided):
+            self.avoided ^= {name}
+            if self._client is not None:
+                self._client._calls.use(self.usable)
 
     async def listening(
         self, seconds: float = CONNECT_SECONDS, *, only: tuple[str, ...] = ()
@@ -102,7 +122,7 @@ class ClusterConnection:
             given = self.credentials
             tls = Tls(ca=given.ca, cert=given.certificate, key=given.key) if given else None
             self._client = Client(
-                tuple(self.endpoints.values()),
+                self.usable,
                 tls=tls,
                 user=self.user,
                 password=self.password,

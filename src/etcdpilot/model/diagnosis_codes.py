@@ -170,6 +170,14 @@ DIAGNOSES: dict[str, Explanation] = {
         "Clients that use it get errors, and the cluster survives fewer failures.",
         "Look at its host: `dmesg` shows errors of the disk. Then check its connection to the other members.",
     ),
+    "CLU-027": Explanation(
+        "Members from before a restore or recovery are back",
+        "Their hosts could not be reached during `restore` or `recover quorum`, so they still have the old data and "
+        "the old cluster ID.",
+        "If they are a majority of the old cluster, they accept writes that this cluster never gets.",
+        "`etcdpilot apply` stops them and renames their data. Those that the cluster file names join as new members. "
+        "Writes that the old cluster has accepted meanwhile are only in the renamed data.",
+    ),
     "DATA-001": Explanation(
         "A member has lost its data",
         "The member is in the member list and does not run. Its data directory is empty, or contains older data than "

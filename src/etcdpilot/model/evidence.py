@@ -19,6 +19,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.handshakes import Handshake
     from etcdpilot.model.observation import HostObservation
     from etcdpilot.model.plans import Plan
+    from etcdpilot.model.returned import ReturnedMember
     from etcdpilot.model.status import Backups
 
 NOT_ASKED = Unknown("it was not asked")
@@ -177,6 +178,7 @@ class ClusterEvidence:
     options: str = ""
     findings: tuple[Finding, ...] = ()  # of those who judge something else: certificates, plans
     certificates_at: datetime | None = None  # when certificates were last looked at
+    returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
 
     def host(self, member: str) -> HostEvidence | None:
         return next((each for each in self.hosts if each.name == member), None)

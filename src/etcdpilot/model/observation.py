@@ -9,6 +9,7 @@ from etcdpilot.model.answers import Alarm, MemberEntry, MemberStatus
 from etcdpilot.model.cluster import earlier
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.membership import Membership
+from etcdpilot.model.returned import OfFormerCluster, ReturnedMember
 from etcdpilot.model.versions import Version
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
@@ -162,6 +163,15 @@ class EtcdObservation:
         own = found.get(name, Unknown("it is not in the member list"))
         before = found.get(earlier(name))
         return before if isinstance(own, Unknown) and isinstance(before, Known) else own
+
+    @property
+    def returned(self) -> tuple[ReturnedMember, ...]:
+        """Those that answer with a former ID of this cluster."""
+        return tuple(
+            status.member(name)
+            for name, status in self.statuses
+            if isinstance(status, OfFormerCluster)
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -88,6 +88,12 @@ class RecordedState:
     paused: tuple[str, ...] = ()  # consumers whose automatic failover etcdpilot has paused
     being_destroyed: bool = False  # `destroy` has begun and is not finished
 
+    @property
+    def former_ids(self) -> frozenset[str]:
+        """The IDs of this cluster before restores. An interrupted restore may have recorded the
+        present one already."""
+        return frozenset(each.cluster_id for each in self.former) - {self.cluster_id, ""}
+
     def authority(self, name: str) -> AuthorityKept | None:
         return next((kept for kept in self.authorities if kept.name == name), None)
 

@@ -12,6 +12,7 @@ from etcdpilot.model.membership import Quorum
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.observation import EtcdObservation
+    from etcdpilot.model.returned import ReturnedMember
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +79,7 @@ class Status:
     backups: Backups | None = None  # None: of a cluster that was not built here
     observed: EtcdObservation | None = None  # the answers that this was made from
     worst: Finding | None = None  # the worst thing that these answers tell
+    returned: tuple[ReturnedMember, ...] = ()  # they answer with a former ID of this cluster
 
     @property
     def healthy(self) -> bool:
@@ -89,4 +91,5 @@ class Status:
             and self.leader is not None
             and self.quorum.holds
             and not self.alarms
+            and not self.returned
         )

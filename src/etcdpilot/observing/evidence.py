@@ -25,6 +25,7 @@ from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.handshakes import HandshakeOutcome
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.returned import OfFormerCluster
 from etcdpilot.observing.digests import Source, digests_of
 from etcdpilot.observing.external import names_of, way_to
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
@@ -36,6 +37,7 @@ from etcdpilot.observing.members import (
     member_list,
     own_status,
     read_a_key,
+    statuses_of,
     time_to_answer,
 )
 from etcdpilot.observing.metrics import Page, get, read_arguments, read_metrics
@@ -92,8 +94,11 @@ async def look_within(
 ) -> ClusterEvidence:
     client, context = connection.client(), context_of(connection)
     ways: Ways = {}
+    returned = await former_members(connection, within)
 
     async def ask(name: str, endpoint: Endpoint) -> MemberEvidence:
+        if name in returned:
+            return MemberEvidence(name, str(endpoint), status=returned[name])
         ways[str(endpoint)] = endpoint
         return await ask_member(name, endpoint, client, context, within)
 
@@ -142,7 +147,19 @@ async def look_within(
         entries=entries,
         alarms=alarms,
         findings=served if certificates is None else certificates,
+        returned=tuple(answer.member(name) for name, answer in returned.items()),
     )
+
+
+async def former_members(
+    connection: ClusterConnection, within: float
+) -> dict[str, OfFormerCluster]:
+    """Those that answer with a former ID of this cluster. They are asked nothing else."""
+    if not connection.former_ids:
+        return {}
+    names, listening = tuple(connection.endpoints), await connection.listening()
+    statuses = await statuses_of(connection, names, listening, within, once_it_follows=True)
+    return {name: status for name, status in statuses if isinstance(status, OfFormerCluster)}
 
 
 async def with_reason(

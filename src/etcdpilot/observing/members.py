@@ -8,7 +8,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
+from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, EtcdError
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model import unreachable
 from etcdpilot.model.answers import Alarm, MemberEntry, MemberStatus
 from etcdpilot.model.cluster import Roster, earlier, retired
@@ -17,6 +19,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.observation import EtcdObservation
 from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.returned import BEFORE, OfFormerCluster
 from etcdpilot.model.versions import PATTERN as RELEASE
 
 if TYPE_CHECKING:  # with gRPC
@@ -104,6 +107,8 @@ def may_use_other_scheme(
 ) -> bool:
     """A member that is known to change its scheme is always asked: on a busy machine its error may
     come too late."""
+    if isinstance(status, OfFormerCluster):
+        return False
     return isinstance(status, Unknown) and (
         unreachable.HANGING not in status.why or name in connection.maybe_plain
     )
@@ -112,11 +117,16 @@ def may_use_other_scheme(
 async def ask_all(
     connection: ClusterConnection, listening: frozenset[str], within: float
 ) -> EtcdObservation:
+    avoided = connection.avoided
     members, raised, statuses = await asyncio.gather(
         member_list(connection, within),
         alarms(connection, within),
         statuses_of(connection, tuple(connection.endpoints), listening, within),
     )
+    if connection.avoided != avoided:  # the wrong members may have been asked
+        members, raised = await asyncio.gather(
+            member_list(connection, within), alarms(connection, within)
+        )
     return EtcdObservation(members, statuses, raised)
 
 
@@ -134,6 +144,12 @@ async def statuses_of(
     async def of(name: str) -> Known[MemberStatus] | Unknown:
         if name not in listening:
             return SILENT
+        # A login at the old cluster would replace the token that this cluster knows.
+        apart = connection.user and name in connection.avoided
+        if apart and (
+            former := await former_cluster_at(connection.endpoints[name], connection, within)
+        ):
+            return former
         return await (status_then_read if once_it_follows else status)(connection, name, within)
 
     found = await asyncio.gather(*(of(name) for name in names))
@@ -160,6 +176,8 @@ async def listed(
         answer = await connection.client().cluster.list(linearizable=linearizable, timeout=within)
     except ClusterFailed as error:
         return Unknown(cause_of(error))
+    if as_hex(answer.header.cluster_id) in connection.former_ids:
+        return Unknown(f"only members {BEFORE} answer")
     # A new member returns an empty list until it has a quorum for the first time.
     return Known(answer.members) if answer.members else Unknown("it has not had a quorum yet")
 
@@ -185,6 +203,8 @@ async def status(
         )
         if isinstance(answer, BaseException):
             raise answer
+        if former := note_cluster(connection, name, answer):
+            return former
         if isinstance(read, ClusterFailed) and not answer.is_learner:
             return Unknown(unread(answer, read))
         if isinstance(read, BaseException) and not answer.is_learner:
@@ -203,6 +223,8 @@ async def status_then_read(
         answer = await own_status(pinned, within)
     except ClusterFailed as error:
         return Unknown(cause_of(error))
+    if former := note_cluster(connection, name, answer):
+        return former
     if answer.is_learner:
         return Known(answer)
     if not answer.leader:
@@ -212,6 +234,44 @@ async def status_then_read(
     except ClusterFailed as error:
         return Unknown(unread(answer, error))
     return Known(answer)
+
+
+def note_cluster(
+    connection: ClusterConnection, name: str, answer: MemberStatus
+) -> OfFormerCluster | None:
+    """Keep the client away from this member for as long as it has a former cluster ID."""
+    former = of_former_cluster(answer, connection)
+    connection.avoid(name, avoided=former is not None)
+    return former
+
+
+def of_former_cluster(
+    answer: MemberStatus, connection: ClusterConnection
+) -> OfFormerCluster | None:
+    cluster_id = as_hex(answer.cluster_id)
+    if cluster_id not in connection.former_ids:
+        return None
+    why = f"it runs with the data {BEFORE} (old cluster ID {cluster_id})"
+    return OfFormerCluster(why, cluster_id=cluster_id, has_leader=bool(answer.leader))
+
+
+async def former_cluster_at(
+    endpoint: Endpoint, connection: ClusterConnection, within: float | None = None
+) -> OfFormerCluster | None:
+    """None unless the etcd there answers with a former cluster ID. It is asked with a client of its
+    own, because the two clusters do not accept each other's tokens."""
+    own = ClusterConnection(
+        {"": endpoint}, connection.credentials, user=connection.user, password=connection.password
+    )
+    try:
+        if not await own.listening():
+            return None
+        within = within or time_to_answer(own, ANSWER_SECONDS)
+        return of_former_cluster(await own_status(own.client().at(endpoint), within), connection)
+    except ClusterFailed:
+        return None
+    finally:
+        await own.close()
 
 
 async def read_a_key(pinned: Client, within: float) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import shlex
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -156,10 +156,34 @@ def open_connection(
     plain_before = [
         each.name for each in wanted.before if each.advertise_client_urls[0].startswith("http:")
     ]
-    connection = ClusterConnection({**own, **near}, credentials(state), maybe_plain=plain_before)
+    connection = ClusterConnection(
+        {**own, **near},
+        credentials(state),
+        maybe_plain=plain_before,
+        former_ids=former_ids(state),
+        avoided=may_have_missed_a_restore(state, own),
+    )
     if (plain_before or not wanted.encrypted) and (password := root_password(state.root)):
         connection.log_in_as(ROOT, password)  # a certificate says who we are only with TLS
     return connection
+
+
+def former_ids(state: StateFolder) -> frozenset[str]:
+    """Like `RecordedState.former_ids`."""
+    if not state.was_restored:  # saves `status` the imports
+        return frozenset()
+    from etcdpilot.state.restores import read_former
+
+    identity = state.identity()
+    if identity is None:
+        return frozenset()
+    return replace(remember_identity(identity), former=read_former(state)).former_ids
+
+
+def may_have_missed_a_restore(state: StateFolder, names: Iterable[str]) -> frozenset[str]:
+    """Those of these members that are not recorded as voters of a cluster that was restored."""
+    identity = state.identity() if state.was_restored else None
+    return frozenset(names) - dict(identity.member_ids).keys() if identity else frozenset()
 
 
 def bare(url: str) -> str:

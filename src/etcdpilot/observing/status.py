@@ -85,6 +85,7 @@ def status_of(
         members=rows,
         alarms=alarms_of(observed, roster),
         observed=observed,
+        returned=observed.returned,
     )
 
 

@@ -70,6 +70,12 @@ from etcdpilot.planning.ownership import (
     unseen_warnings,
 )
 from etcdpilot.planning.proof import plan_of
+from etcdpilot.planning.returned import (
+    once_set_aside,
+    returned_refusals,
+    returned_warnings,
+    set_aside_steps,
+)
 from etcdpilot.planning.schedule import with_member_schedules
 from etcdpilot.planning.services import restarts_alone
 from etcdpilot.planning.sources import source_refusals, source_warnings
@@ -97,6 +103,7 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
         # cluster.
         return plan_of(inputs, refusals=not_ours)
     refusals = [
+        *returned_refusals(inputs),
         *membership_refusals(inputs, waived),
         *tls_migration_refusals(inputs),
         *data_refusals(inputs, formed=formed),
@@ -119,7 +126,8 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
         if starting.steps:
             return replace(starting, warnings=(*starting.warnings, STARTS_FIRST), continues=True)
 
-    steps = tuple(without_repetition(change(inputs)) if formed else build(inputs))
+    changing = (*set_aside_steps(inputs), *change(once_set_aside(inputs))) if formed else ()
+    steps = tuple(without_repetition(changing) if formed else build(inputs))
     # Before authentication is enabled, after which other certificates take the backups.
     steps = with_member_schedules(inputs, steps)
     steps = with_users(inputs, with_consumers(inputs, steps))
@@ -134,7 +142,7 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
     refusals += step_refusals(inputs, steps)
     refusals += user_refusals(inputs, steps)
 
-    warnings = list(unseen_warnings(needed, inputs))
+    warnings = [*returned_warnings(inputs), *unseen_warnings(needed, inputs)]
     if formed:
         warnings += lost_warnings(inputs)
     warnings += given_warnings(wanted, inputs.recorded)

@@ -12,6 +12,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import MemberState, Quorum
 from etcdpilot.model.observation import HostObservation, Observation
 from etcdpilot.model.plans import PlanningInput, Refusal
+from etcdpilot.model.returned import BEFORE
 from etcdpilot.model.sentences import listed
 from etcdpilot.planning.last_runs import last_run_of, releases
 from etcdpilot.rendering.running import running_options
@@ -113,16 +114,20 @@ def renamed(member: MemberSpec) -> str:
 
 
 def lost_data(inputs: PlanningInput) -> dict[str, str]:
-    """Stopped members whose data is missing or too old, and what is wrong with it."""
+    """Members that are down because their data is missing or too old, and what is wrong with it."""
     wanted, observed = inputs.wanted, inputs.observed
     found = {}
     elsewhere = data_elsewhere(wanted, observed)
     for member in (*wanted.members, *wanted.former):
         host = observed.reachable.get(member.name)
         is_down = observed.membership.state_of(member.name) is MemberState.DOWN
-        if host is None or not is_down or host.process is not None or member.name in elsewhere:
+        if host is None or not is_down or member.name in elsewhere:
             continue
-        if not host.data.has_member:
+        if host.data.cluster_id in inputs.recorded.former_ids:
+            found[member.name] = BEFORE
+        elif host.process is not None:
+            continue
+        elif not host.data.has_member:
             found[member.name] = "missing"
         elif host.data.last_index < expected_index(inputs, member.name):
             found[member.name] = "older than when it was last observed"

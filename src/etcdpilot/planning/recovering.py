@@ -23,8 +23,13 @@ class Survivors:
 
 
 def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
-    """Running members, and stopped ones with data of this cluster."""
-    hosts = {name: host for name, host in inputs.observed.reachable.items() if name not in lost}
+    """Running members, and stopped ones with data of this cluster. One that has missed an earlier
+    restore is none of them, however far its log goes."""
+    hosts = {
+        name: host
+        for name, host in inputs.observed.reachable.items()
+        if name not in lost and host.data.cluster_id not in inputs.recorded.former_ids
+    }
     running = tuple(name for name, host in hosts.items() if host.process is not None)
     stopped = tuple(
         name

@@ -39,6 +39,7 @@ from etcdpilot.state.rotation import (
 IDENTITY = "identity.json"
 ISSUED = "issued.json"
 MACHINES = "machines.json"
+FORMER = "former.json"
 LEFT = "left-machines.json"
 ADDRESSES = "addresses.json"
 BOOTSTRAP = "bootstrap.json"
@@ -185,6 +186,11 @@ class StateFolder:
                 why=f"{error.strerror}: {error.filename}",
                 remedy="Choose a directory that you can write to, with --dir (for up) or --state.",
             ) from error
+
+    @property
+    def was_restored(self) -> bool:
+        """Whether the cluster had another identity before a restore or a recovery."""
+        return (self.root / FORMER).exists()
 
     def identity(self) -> Identity | None:
         """The recorded identity, or None. Raises SpecError if the file is damaged."""

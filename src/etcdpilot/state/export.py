@@ -24,6 +24,7 @@ from etcdpilot.state.directory import (
     ADDRESSES,
     BOOTSTRAP,
     CONTROLLER,
+    FORMER,
     IDENTITY,
     ISSUED,
     LAST_RUNS,
@@ -31,7 +32,7 @@ from etcdpilot.state.directory import (
     MACHINES,
     StateFolder,
 )
-from etcdpilot.state.restores import FORMER, former_in, token_hash
+from etcdpilot.state.restores import former_in, token_hash
 from etcdpilot.state.rotation import ROTATION
 from etcdpilot.state.users import LOGINS, PASSWORDS
 

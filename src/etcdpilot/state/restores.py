@@ -14,10 +14,9 @@ from etcdpilot.files.writing import write_json
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.restoring import Former, Restore
-from etcdpilot.state.directory import Identity, StateFolder
+from etcdpilot.state.directory import FORMER, Identity, StateFolder
 
 RESTORE = "restore.json"
-FORMER = "former.json"
 RECOVERY = "recovery"
 FETCHED = "restoring.db"  # a snapshot from a store, until its restore is complete
 

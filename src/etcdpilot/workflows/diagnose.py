@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -14,7 +14,6 @@ from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.comparison import Effort
@@ -22,16 +21,19 @@ from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.evidence import DesiredState, HostEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.returned import ReturnedMember
 from etcdpilot.observing.consumers import FILES, consumers_in, files_here, is_here, probes_in
 from etcdpilot.observing.evidence import look_at_members
 from etcdpilot.observing.external import require_permission
 from etcdpilot.rendering.running import flag_options
 from etcdpilot.workflows.external import open_endpoints
+from etcdpilot.workflows.machines import left_machines
+from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts, look_at_old_hosts
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
     from etcdpilot.model.answers import MemberStatus
-    from etcdpilot.model.cluster import MemberSpec, Roster
+    from etcdpilot.model.cluster import ClusterSpec, MemberSpec, Roster
     from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
     from etcdpilot.model.files import Files
     from etcdpilot.model.observation import HostObservation, Observation
@@ -41,7 +43,6 @@ if TYPE_CHECKING:
 
     Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
 
-HOST_SECONDS = 10.0
 THIS_MACHINE = "this machine"
 CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
@@ -138,17 +139,21 @@ async def diagnose_cluster(
     files = all_files(context.wanted, recorded)
     schedules = kept_schedules(context.wanted, recorded)
     asked = {name: (*each, *schedules.get(name, ())) for name, each in files.items()}
-    evidence, certificates, returned, hosts = await asyncio.gather(
+    left = left_machines(context.wanted, context.state)
+    leaving = context.wanted.former if recorded.former_ids else ()
+    evidence, certificates, old_hosts, elsewhere, hosts = await asyncio.gather(
         ask_members(
             context.connection, context.wanted.roster, effort=effort or effort_after(earlier)
         ),
         certificate_findings(context, known),
-        returned_hosts(context),
+        look_at_old_hosts(context, (*leaving, *left)),
+        answering_on_left_hosts(context),
         look_at_hosts(context, asked),
     )
     observed = observation_of(context.wanted.roster, evidence, hosts, recorded)
     inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
     found = [(name, host.value) for name, host in hosts if isinstance(host, Known)]
+    every_host = dict(found) | {machine.name: host for machine, host in old_hosts.items()}
     texts = {name: {file.path: file.text for file in host.files} for name, host in found}
     evidence = replace(
         evidence,
@@ -157,7 +162,8 @@ async def diagnose_cluster(
         consumers=tuple(x for name, each in texts.items() for x in consumers_in(name, each)),
         probes=tuple(x for name, each in texts.items() for x in probes_in(name, each)),
         desired=desired_state(context, inputs),
-        findings=(*certificates, *returned),
+        findings=(*certificates, *still_installed(old_hosts, context.wanted, recorded)),
+        returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
         certificates_at=known.certificates_at if known else evidence.now,
     )
     return diagnosis_of(evidence)
@@ -249,29 +255,25 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     )
 
 
-async def returned_hosts(context: ClusterContext) -> tuple[Finding, ...]:
-    """Hosts that were off when their member left, and that still have its etcd."""
-    from etcdpilot.workflows.machines import left_machines
+def returned_members(
+    answering: Iterable[ReturnedMember],
+    hosts: Mapping[str, HostObservation],
+    recorded: RecordedState,
+) -> tuple[ReturnedMember, ...]:
+    """Also those that do not answer, which only their data shows."""
+    by_name = {
+        name: ReturnedMember(name, host.data.cluster_id)
+        for name, host in hosts.items()
+        if host.data.cluster_id in recorded.former_ids
+    }
+    return tuple((by_name | {each.name: each for each in answering}).values())
 
-    machines = left_machines(context.wanted, context.state)
-    context.hosts.wanted = replace(context.wanted, former=(*context.wanted.former, *machines))
 
-    async def is_installed(machine: MemberSpec) -> bool:
-        from etcdpilot.model.files import FileSpec, Text
-        from etcdpilot.observing.cluster import look
-
-        way = Endpoint(machine.host, machine.ssh.port, secure=False)
-        if await time_to_connect(way, CONNECT_SECONDS) is None:
-            return False
-        marker = FileSpec(machine.paths.marker, 0o600, "root", Text(""))
-        try:
-            async with asyncio.timeout(HOST_SECONDS):
-                host = await look(context.hosts.wanted, machine.name, (marker,), context.hosts)
-        except TimeoutError:
-            return False
-        return isinstance(host, Known) and not isinstance(host.value.marker, Absent)
-
-    there = await asyncio.gather(*map(is_installed, machines))
+def still_installed(
+    hosts: Mapping[MemberSpec, HostObservation], wanted: ClusterSpec, recorded: RecordedState
+) -> tuple[Finding, ...]:
+    """Hosts that were off when their member left, and that still have its etcd. Those from before a
+    restore have a finding of their own."""
     return tuple(
         Finding(
             RETURNED,
@@ -281,8 +283,10 @@ async def returned_hosts(context: ClusterContext) -> tuple[Finding, ...]:
             "This etcd may wait for the other members at every boot, and then the host does not finish its boot.",
             f"Remove it from this host:\n    etcdpilot destroy --host {machine.host}",
         )
-        for machine, installed in zip(machines, there, strict=True)
-        if installed
+        for machine, host in hosts.items()
+        if machine not in wanted.former
+        and not isinstance(host.marker, Absent)
+        and host.data.cluster_id not in recorded.former_ids
     )
 
 

@@ -25,7 +25,7 @@ def former_machines(wanted: ClusterSpec, state: StateFolder) -> tuple[Machines, 
         now = next((each for each in wanted.members if each.name == old.name), None)
         if now is None:
             gone.append(old)
-        elif now.retire and now.host != old.host:
+        elif now.host != old.host and (now.retire or missed_a_restore(old, state)):
             gone.append(replace(old, name=retired(old.name)))
         elif (old.advertise_client_urls, old.advertise_peer_urls) != (
             now.advertise_client_urls,
@@ -53,6 +53,16 @@ def has_first_timers(machine: dict[str, Any]) -> bool:
     return machine.get("has_first_timers") or "users_env_file" not in machine["service"]
 
 
+def missed_a_restore(old: MemberSpec, state: StateFolder) -> bool:
+    """Whether a restore went on without the member on this machine. Then another host in the
+    cluster file means a new member, although there is none to retire."""
+    identity = state.identity() if state.was_restored else None
+    if identity is None:
+        return False
+    is_left = any(document["host"] == old.host for document in state.left_machines())
+    return is_left or old.name not in dict(identity.member_ids)
+
+
 def note_machines(wanted: ClusterSpec, state: StateFolder, not_reached: Container[str]) -> None:
     """Record the machines of all members after a completed change. `not_reached`: the members whose
     hosts were out of reach."""
@@ -78,7 +88,9 @@ def note_left_machines(
     for member in wanted.former:
         if member.name in not_reached:
             name = member.name.removesuffix(retired(""))
-            left[member.host] = document_of(replace(member, name=name))
+            left.setdefault(member.host, document_of(replace(member, name=name)))
+        else:
+            left.pop(member.host, None)
     for member in wanted.members:
         left.pop(member.host, None)
     state.write_left_machines(list(left.values()))
@@ -131,9 +143,15 @@ def note_newcomers(wanted: ClusterSpec, state: StateFolder) -> None:
     replacing = [
         each for each in wanted.members if each.retire and each.host != hosts.get(each.name)
     ]
-    if replacing:
+    # The old host of a member that missed a restore: once the new one votes, only this says so.
+    missed = [
+        replace(wanted.machine(retired(each.name)), name=each.name)
+        for each in wanted.members
+        if not each.retire and retired(each.name) in wanted.former_names
+    ]
+    if replacing or missed:
         left = {str(document["host"]): document for document in state.left_machines()}
-        left |= {each.host: document_of(each) for each in replacing}
+        left |= {each.host: document_of(each) for each in (*replacing, *missed)}
         state.write_left_machines(list(left.values()))
 
 

@@ -75,6 +75,7 @@ class ClusterContext:
     lock: HeldLock | None = None  # while it is held
     told: Identity | None = None  # of an external cluster
     automatic: bool = False  # the change was started by `upkeep run`
+    left_hosts_asked: bool = False  # whether they are back, which is asked once
 
     @property
     def identity(self) -> Identity:

@@ -21,6 +21,7 @@ from etcdpilot.workflows.opening import (
     record_identity,
     settle_bootstrap,
 )
+from etcdpilot.workflows.returned import include_returned_hosts
 
 if TYPE_CHECKING:
     from etcdpilot.model.events import Event
@@ -32,6 +33,7 @@ async def plan(context: ClusterContext) -> Plan:
     needs."""
     require_none_begun(context.state)
     await settle_bootstrap(context)
+    await include_returned_hosts(context)
     return planned(context, await look_at_whole_cluster(context))
 
 

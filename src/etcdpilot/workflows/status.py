@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -16,6 +17,7 @@ from etcdpilot.observing.status import look_at_status
 from etcdpilot.state.last_backup import read_last_backup
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
 from etcdpilot.workflows.external import open_members
+from etcdpilot.workflows.returned import answering_on_left_hosts
 
 if TYPE_CHECKING:
     from etcdpilot.model.health import Health
@@ -24,9 +26,12 @@ if TYPE_CHECKING:
 
 async def status_of_cluster(context: ClusterContext) -> Status:
     """The state of all members, within a second even if some are down."""
-    found = await look_at_status(
-        context.wanted.roster, context.connection, remember_identity(context.identity)
+    recorded = remember_identity(context.identity)
+    found, elsewhere = await asyncio.gather(
+        look_at_status(context.wanted.roster, context.connection, recorded),
+        answering_on_left_hosts(context),
     )
+    found = replace(found, returned=(*found.returned, *elsewhere))
     worst = worst_at_a_glance(found, context.clock.now(), managed=True)
     return replace(found, backups=known_backups(context), worst=worst)
 

@@ -1,0 +1,50 @@
+"""Members that are back with the data from before a restore or a recovery."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
+from etcdpilot.model.evidence import ClusterEvidence
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.returned import BEFORE
+from etcdpilot.model.sentences import listed
+
+RULE = "CLU-027"
+
+
+def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Stopped ones count too: they start at the next boot."""
+    if not evidence.returned:
+        return
+    names = tuple(each.name for each in evidence.returned)
+    ids = ", ".join(sorted({each.cluster_id for each in evidence.returned}))
+    accepts_writes = any(each.has_leader for each in evidence.returned)
+    why = "If a majority of the old members runs, it accepts writes that this cluster never gets."
+    if accepts_writes:
+        why = "The old cluster has a quorum. It accepts writes that this cluster never gets."
+    yield Finding(
+        RULE,
+        Severity.CRITICAL if accepts_writes else Severity.ERROR,
+        CLUSTER,
+        f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE} (old cluster ID {ids}).",
+        why,
+        remedy(names, evidence),
+    )
+
+
+def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> str:
+    """A voter of this cluster whose host has gone back to the old data has lost its own."""
+    voters = [each.name for each in members_of(evidence) if each.is_voter and each.name in names]
+    if not voters:
+        return "Stop the old members and rename their data:\n    etcdpilot apply"
+    if not quorum_of(evidence).holds:
+        return (
+            "Too few members have the data of this cluster. Continue with what is left:\n"
+            "    etcdpilot recover quorum"
+        )
+    commands = "".join(f"\n    etcdpilot member replace {name}" for name in voters)
+    return f"Stop the old members, rename their data, and let new members join:{commands}"
+
+
+RULES = (returned_members,)

@@ -1,0 +1,46 @@
+"""Machines that were given up in a recovery boot again, and continue the old cluster."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from lab import Lab
+from lab.probes import until
+from tests.extent import LONG
+from tests.hosts.foreign_layouts import ALLBLUE, build
+from tests.hosts.site import Site
+from tests.hosts.test_adopting import ETCD, OLD, adopted
+
+
+@pytest.mark.parametrize("origin", ["built", "adopted"] if LONG else ["built"])
+def test_apply_stops_an_old_majority_also_on_a_host_that_has_left_the_cluster_file(
+    origin: str, three_hosts: Lab, tmp_path: Path
+) -> None:
+    three_hosts.clean(4)
+    *hosts, spare = three_hosts.hosts
+    site = Site(three_hosts, tmp_path / "site")
+    if origin == "built":
+        site.init(*(host.address for host in hosts)).apply()
+    else:
+        build(hosts, ALLBLUE, ETCD[OLD], later=[spare])
+        adopted(site, hosts).apply()
+    _, replaced, waiting = [row["name"] for row in site.json_output("status")["members"]]
+    for host in hosts[1:]:
+        host.unplug()
+    site.run("recover", "quorum", "--lost", replaced, "--lost", waiting, "--yes-i-mean", "prod")
+    site.run("member", "replace", replaced, "--host", spare.address, "--yes", code=None)
+    for host in hosts[1:]:
+        host.replug()
+
+    def old_cluster_is_reported() -> bool:
+        said = " ".join(site.run("status", code=1).stdout.split())
+        return "The old cluster has a quorum" in said and "etcdpilot apply" in said
+
+    until(old_cluster_is_reported, 60)
+    assert "CLU-027" in site.run("doctor", code=1).stdout
+    site.apply()
+    assert site.healthy() and site.has_nothing_to_do()
+    assert not hosts[1].pids("etcd") and hosts[1].show("etcd", "UnitFileState") != "enabled"
+    assert "CLU-02" not in site.run("doctor", code=None).stdout
