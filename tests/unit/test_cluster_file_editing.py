@@ -6,6 +6,7 @@ import difflib
 from pathlib import Path
 
 import pytest
+import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -15,6 +16,7 @@ from etcdpilot.clusterfile.edit import (
     remove_member,
     remove_schedule,
     set_backup,
+    set_host,
     set_member,
     set_version,
 )
@@ -394,3 +396,17 @@ def test_a_removed_schedule_leaves_the_other_settings_for_backups() -> None:
     there = f"{start}backup: {{on-members: {{schedule: daily}}}}\n"
     assert remove_schedule(there) == there
     assert remove_schedule(there, "on-members") == start
+
+
+@pytest.mark.parametrize(
+    ("host", "bound"), [("10.0.0.9", ["10.0.0.9", "127.0.0.1"]), ("new.test", ["0.0.0.0"])]
+)
+def test_the_urls_of_a_member_follow_it_to_its_new_host(host: str, bound: list[str]) -> None:
+    text = (
+        "name: prod\netcd: {version: 3.5.30}\nmembers:\n  - name: a\n    host: 10.0.0.1\n"
+        "    listen-client-urls:\n      - https://10.0.0.1:2379\n      - https://127.0.0.1:2379\n"
+        "    advertise-client-urls: [https://10.0.0.1:2379]\n"
+    )
+    member = yaml.safe_load(set_host(text, "a", host, file_name="c.yaml", folder="."))["members"][0]
+    assert member["listen-client-urls"] == [f"https://{each}:2379" for each in bound]
+    assert member["advertise-client-urls"] == [f"https://{host}:2379"]

@@ -10,10 +10,12 @@ from __future__ import annotations
 import copy
 import re
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any
 
 import yaml
 
+from etcdpilot.clusterfile.defaults import listen_address
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.yamltree import Value, read_tree
 from etcdpilot.libs.yaml_text import (
@@ -87,7 +89,7 @@ def set_member(
     text: str,
     name: str,
     key: str,
-    setting: str | int | None,
+    setting: str | int | tuple[str, ...] | None,
     *,
     file_name: str = "cluster.yaml",
     folder: str = ".",
@@ -102,6 +104,32 @@ def set_member(
 
     node = value_of(value_of(_root(text), "members"), place)
     return _edited(text, set_key(text, node, key, setting), wanted, file_name, folder)
+
+
+def set_host(text: str, name: str, host: str, *, file_name: str, folder: str) -> str:
+    """The file with another machine for one member. URLs that name the old one, as `adopt` writes
+    them, name the new one."""
+    load(text, file_name, folder)
+    entry = value_of(value_of(_root(text), "members"), _position(text, name, file_name))
+    old = value_of(entry, "host")
+    text = set_member(text, name, "host", host, file_name=file_name, folder=folder)
+    for key, urls in entry.value:
+        if (
+            old is None
+            or not key.value.endswith("-urls")
+            or not isinstance(urls, yaml.SequenceNode)
+        ):
+            continue
+        new = listen_address(host, False) if key.value.startswith("listen-") else host
+        before = [MemberUrl.parse(each.value) for each in urls.value]
+        after = [replace(url, host=new) if url.host == old.value else url for url in before]
+        if after != before and old.value != host:
+            everywhere = {url.port for url in after if url.host == "0.0.0.0"}
+            moved = tuple(
+                str(url) for url in after if url.host == "0.0.0.0" or url.port not in everywhere
+            )
+            text = set_member(text, name, key.value, moved, file_name=file_name, folder=folder)
+    return text
 
 
 def move_member(text: str, name: str, host: str, *, file_name: str, folder: str) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_member
+from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
 from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.planning.membership import ABSENT
@@ -84,7 +84,7 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
             note_second_replacement(file.wanted.member(name), host, old, file.state)
         if old:
             text = set_member(text, name, "retire", old, **file.place)
-        return set_member(text, name, "host", host, **file.place) if host else text
+        return set_host(text, name, host, **file.place) if host else text
 
     return Change(f"member replace {name}", edit=edit, waived=waived)
 

@@ -211,7 +211,7 @@ def replace_dead_member(change: AutomaticChange) -> Change:
             return file.text
         note_second_replacement(now, host, change.member_id, file.state)
         text = edit_file.set_member(file.text, name, "retire", change.member_id, **file.place)
-        return edit_file.set_member(text, name, "host", host, **file.place)
+        return edit_file.set_host(text, name, host, **file.place)
 
     async def plan(context: ClusterContext) -> Plan:
         nonlocal is_written
