@@ -18,7 +18,7 @@ import grpc.aio
 from etcdpilot.etcd.connection_problems import not_sent
 from etcdpilot.etcd.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Failure
+from etcdpilot.etcd.errors import EtcdError, Failure
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
 from etcdpilot.etcd.login import TokenLogin
 from etcdpilot.etcd.methods import Answer, Request, RpcMethod
@@ -26,6 +26,7 @@ from etcdpilot.model.unreachable import HANGING
 
 CONNECT_SECONDS = 2.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 0.5
+LEARNER = "not supported for learner"
 WITH_LEADER = (("hasleader", "true"),)
 
 
@@ -115,13 +116,14 @@ class Calls:
         self._current: Connection | None = None
         self.pinned = False
         self.members: FollowsMembers | None = None
+        self._cluster = self  # for pinned calls, those that any member may answer
 
     def only(self, endpoint: Endpoint) -> Calls:
         """Calls to this endpoint only, with the same channels and token. They are not repeated."""
         pinned = Calls(
             self._connections, (endpoint,), self._login, self.timeout, self._before_change
         )
-        pinned.pinned = True
+        pinned.pinned, pinned._cluster = True, self._cluster
         return pinned
 
     def without_login(self, endpoint: Endpoint, timeout: float) -> Calls:
@@ -212,7 +214,7 @@ class Calls:
         meaning = classify_failure(tries.failures[-1])
         if meaning is FailureMeaning.LOG_IN and self._login is not None and not tries.logged_in:
             tries.logged_in = True
-            await self._login.renew(self)
+            await self._renew(self._login)
             return
         may_retry = meaning is FailureMeaning.NOT_DONE or (
             meaning is FailureMeaning.UNKNOWN and tries.repeatable
@@ -226,6 +228,16 @@ class Calls:
                 method.name, tuple(tries.failures), changes_something=not method.repeatable
             )
         await asyncio.sleep(pause)
+
+    async def _renew(self, login: TokenLogin) -> None:
+        """A learner that began with a snapshot knows no earlier token, and lets nobody log in. It
+        learns of a login at a voter."""
+        try:
+            await login.renew(self)
+        except EtcdError as error:
+            if not self.pinned or not any(LEARNER in each.text for each in error.failures):
+                raise
+            await login.renew(self._cluster)
 
     async def _try(
         self,
