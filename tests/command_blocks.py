@@ -8,27 +8,38 @@ import re
 import select
 import subprocess
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 PAGES_WITHOUT_HOSTS = ("doctor", "upkeep", "lint")  # guides whose commands need only one machine
+TUTORIAL_ON_HOSTS = "5. The same on three hosts"
 EXIT_CODE = re.compile(r"\s+# exit code (\d+)$")
 MEASURED = "etcdpilot check "  # exits with 1 on hosts that are too slow, as test hosts may be
 PREFIX = """fail() { echo "FAILED with $1, not $2: $3"; exit 1; }\n"""
 
 
 def blocks_of(page: Path) -> Iterator[str]:
-    """The blocks marked as `sh`. Those marked as `text` are examples with placeholders."""
-    yield from re.findall(r"```sh\n(.*?)```", page.read_text(), re.DOTALL)
+    """The blocks marked as `sh`. Those marked as `text` are output, or have placeholders."""
+    yield from blocks_in(page.read_text())
 
 
-def script_of(page: Path) -> str:
-    """All blocks of a page as one script, which ends at the first command that fails.
+def blocks_in(text: str, language: str = "sh") -> list[str]:
+    return re.findall(rf"```{language}\n(.*?)```", text, re.DOTALL)
+
+
+def sections_of(page: Path) -> dict[str, str]:
+    """The text below each heading, up to the next heading of any level."""
+    _, *parts = re.split(r"^#+ (.*)\n", page.read_text(), flags=re.MULTILINE)
+    return dict(zip(parts[::2], parts[1::2], strict=True))
+
+
+def script_of(blocks: Iterable[str]) -> str:
+    """The blocks as one script, which ends at the first command that fails.
 
     If an exit code other than 0 is expected, the page has it after the command:
     `etcdpilot status  # exit code 1`."""
     lines = [PREFIX]
-    for block in blocks_of(page):
+    for block in blocks:
         for line in block.replace("\\\n", " ").splitlines():
             if line.strip():
                 found = EXIT_CODE.search(line)
@@ -48,20 +59,22 @@ def type_page(
     environment: Mapping[str, str],
     *,
     cluster: str,
+    sections: Sequence[str] = (),
     where: Sequence[str] = (),
     patience: float = 600,
 ) -> str:
     """Run the commands of a page in a terminal, and answer questions: yes, and the cluster's name.
-    `where`: words before the command line, such as `ip netns exec NAME`. `patience`: the time limit
-    in seconds.
+    `sections`: headings, to run only the blocks below them. `where`: words before the command line,
+    such as `ip netns exec NAME`. `patience`: the time limit in seconds.
 
     Returns what the terminal showed; AssertionError if a command failed.
     """
+    text = "".join(sections_of(page)[heading] for heading in sections) or page.read_text()
     ours, theirs = pty.openpty()
     shell = subprocess.Popen(
-        [*where, "bash", "--noprofile", "--norc", "-c", script_of(page)],
+        [*where, "bash", "--noprofile", "--norc", "-c", script_of(blocks_in(text))],
         cwd=folder,
-        env={**environment, "TERM": "dumb", "COLUMNS": "200"},
+        env={**environment, "TERM": "dumb", "NO_COLOR": "1", "COLUMNS": "200"},
         stdin=theirs,
         stdout=theirs,
         stderr=theirs,

@@ -31,7 +31,7 @@ VARIABLES = {
     "AWS_SECRET_ACCESS_KEY": "See `AWS_ACCESS_KEY_ID`.",
     "AWS_SESSION_TOKEN": "See `AWS_ACCESS_KEY_ID`.",
     "NO_COLOR": "Any value switches colours off.",
-    "SSL_CERT_FILE": "Trusted authorities for a discovery service, instead of the system's.",
+    "SSL_CERT_FILE": "Trusted CAs for a discovery service, instead of the system's.",
     "XDG_CACHE_HOME": "Its subdirectory `etcdpilot` holds downloaded etcd releases. Default: `~/.cache`.",
     "XDG_STATE_HOME": (
         "In its subdirectory `etcdpilot`, etcdpilot records data about clusters that have no cluster file. Default: "
@@ -54,25 +54,9 @@ EXIT_CODES = {
     141: "The program that read the output ended first, as `head` does.",
 }
 
-TROUBLESHOOTING = """# Troubleshooting
+TROUBLESHOOTING = """# Messages in etcd's log
 
-Start with these commands. `status` names the members that do not work, the reason, and what to do:
+In an outage, [start with `doctor`](../guide/outage.md). For a code such as `[I2]`, see [Codes in messages](codes.md).
 
-```text
-etcdpilot status
-etcdpilot health
-etcdpilot pki status
-```
-
-| what you see | go to |
-|---|---|
-| a message with a code, such as `[I2]` or `TLS-003` | [Codes in messages](codes.md) |
-| one or more members are down | [Restore and recover](../guide/restore-and-recover.md) |
-| writes fail with `database space exceeded` | [Full database](../guide/restore-and-recover.md#free-a-full-database) |
-| another command is changing the cluster | Wait until it has ended. See [How a plan is made](../guide/planning.md). |
-| a command was interrupted | Run the same command again. |
-
-## A member does not start
-
-`etcdpilot apply` reads the member's log and names the cause. To read it yourself, run `journalctl -u etcd` on the host. For a
-local cluster, the log is in `.etcdpilot/NAME/members/MEMBER`."""
+If a member does not start, `etcdpilot apply` looks for these lines in its log, and names the cause. To read the log yourself,
+run `journalctl -u etcd` on the host. For a local cluster, it is `.etcdpilot/NAME/members/MEMBER/etcd.log`."""

@@ -25,11 +25,7 @@ TRIES = 3
 def command(arguments: argparse.Namespace) -> int:
     """Returns 0 if no run violated a rule, and 1 if one did or if runs are not possible here."""
     if arguments.table:
-        rows = table.read([Path(name) for name in arguments.table])
-        if arguments.write:
-            table.write_into(Path(arguments.write), rows)
-        else:
-            print(table.page(rows), end="")
+        print(table.page(table.read([Path(name) for name in arguments.table])), end="")
         return 0
     chosen = list(
         cells(arguments.seed, arguments.times, arguments.only, arguments.fault, arguments.version)
@@ -184,11 +180,6 @@ def asked() -> argparse.Namespace:
     )
     parser.add_argument(
         "--list", action="store_true", help="print the runs, but do not carry them out"
-    )
-    parser.add_argument(
-        "--write",
-        metavar="DOCUMENT",
-        help="with --table: replace the results in this document, under its last heading",
     )
     parser.add_argument(
         "--table",

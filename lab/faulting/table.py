@@ -1,5 +1,4 @@
-"""Makes the table in docs/contributing/fault-runs.md from the results of runs, which have one line
-of JSON each."""
+"""Makes a table from the results of runs, which have one line of JSON each."""
 
 from __future__ import annotations
 
@@ -12,7 +11,6 @@ from lab.faulting.operations import OPERATIONS
 
 ITSELF = "the run itself failed"
 Row = dict[str, Any]
-HEADING = "## What was run"
 
 
 def read(files: Iterable[Path]) -> list[Row]:
@@ -32,13 +30,6 @@ def failed_by_itself(row: Row) -> bool:
     """Whether the test hosts failed, for example to boot. Such a run says nothing about
     etcdpilot."""
     return any(what.startswith(ITSELF) for what in row["broken"])
-
-
-def write_into(document: Path, rows: list[Row]) -> None:
-    """Replace the table of the document, and the paragraph above it."""
-    above, _, below = document.read_text().partition(HEADING)
-    _, _, rest = below.rpartition("|\n")
-    document.write_text(f"{above}{HEADING}\n\n{page(rows)}{rest}")
 
 
 def page(rows: list[Row]) -> str:

@@ -9,7 +9,7 @@ import pytest
 
 from lab import Lab, network
 from lab.forking import ETCDPILOT
-from tests.command_blocks import PAGES_WITHOUT_HOSTS, blocks_of, type_page
+from tests.command_blocks import PAGES_WITHOUT_HOSTS, TUTORIAL_ON_HOSTS, blocks_of, type_page
 from tests.hosts.site import ETCD
 from tests.releases import Release
 
@@ -17,11 +17,11 @@ DOCS = Path(__file__).parents[2] / "docs"
 NETWORK = "10.0.1"  # of the hosts in the documentation
 GUIDES = (
     "hosts",
-    "checks",
-    "programs",
+    "state-directory",
+    "clients",
     "changing-a-cluster",
     "backups",
-    "restore-and-recover",
+    "restore",
     "certificates",
     "bootstrap",
     "keys",
@@ -52,7 +52,9 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     return Release(tmp_path_factory.mktemp("releases"), ETCD)
 
 
-def typed(lab: Lab, release: Release, page: Path, folder: Path, cluster: str) -> None:
+def typed(
+    lab: Lab, release: Release, page: Path, folder: Path, cluster: str, *sections: str
+) -> None:
     assert ETCD is not None
     programs = (folder.parent / "bin", Path(ETCDPILOT).parent, ETCD.directory)
     path = ":".join([*map(str, programs), "/usr/sbin:/usr/bin:/sbin:/bin"])
@@ -66,6 +68,7 @@ def typed(lab: Lab, release: Release, page: Path, folder: Path, cluster: str) ->
             ETCDPILOT_ARCHIVE=f"{release.archive}#sha256={release.digest}",
         ),
         cluster=cluster,
+        sections=sections,
         where=lab.controller_argv([]),
     )
 
@@ -74,7 +77,9 @@ def typed(lab: Lab, release: Release, page: Path, folder: Path, cluster: str) ->
 def test_the_tutorial_works_as_printed(
     documented_hosts: Lab, release: Release, tmp_path: Path
 ) -> None:
-    typed(documented_hosts, release, DOCS / "start/tutorial.md", tmp_path / "work", "shop")
+    """tests/local runs the steps that need no hosts."""
+    page = DOCS / "start/tutorial.md"
+    typed(documented_hosts, release, page, tmp_path / "work", "shop", TUTORIAL_ON_HOSTS)
 
 
 @pytest.mark.timeout(900)
@@ -87,4 +92,4 @@ def test_the_commands_of_the_guides_work_as_printed_on_one_cluster(
 
 def test_no_page_with_commands_is_left_out() -> None:
     pages = {page.stem for page in (DOCS / "guide").glob("*.md") if any(blocks_of(page))}
-    assert pages == {*GUIDES, *PAGES_WITHOUT_HOSTS}
+    assert pages == {*GUIDES, *PAGES_WITHOUT_HOSTS, "outage"}

@@ -12,9 +12,20 @@ from typing import Any
 
 import pytest
 
-from tests.command_blocks import PAGES_WITHOUT_HOSTS, blocks_of, type_page
+from etcdpilot.state.directory import StateFolder
+from tests.accepted_certificates import old_authorities
+from tests.command_blocks import (
+    PAGES_WITHOUT_HOSTS,
+    TUTORIAL_ON_HOSTS,
+    blocks_in,
+    blocks_of,
+    sections_of,
+    type_page,
+)
 from tests.local.commands import Folder
+from tests.local.outages import OUTAGES
 from tests.local.ports import temporary_directory
+from tests.local.test_certificates import Certified
 
 ROOT = Path(__file__).parents[2]
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")
@@ -22,20 +33,59 @@ PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")
 pytestmark = pytest.mark.local
 
 
+def with_etcdpilot(folder: Folder) -> dict[str, str]:
+    path = f"{Path(sys.executable).parent}{os.pathsep}{folder.environment['PATH']}"
+    return folder.environment | {"PATH": path}
+
+
 def test_the_first_commands_of_the_readme_work_as_printed(folder: Folder) -> None:
-    """Installing is tested by `make release`, and the commands for hosts by tests/hosts."""
+    """A unit test finds its other commands on pages that `make release` and tests/hosts run."""
     blocks = [block for block in blocks_of(ROOT / "README.md") if "etcdpilot up" in block]
     assert len(blocks) == 1
-    path = f"{Path(sys.executable).parent}{os.pathsep}{folder.environment['PATH']}"
     done = subprocess.run(
         ["bash", "-e", "-c", blocks[0]],
         cwd=folder.path,
-        env=folder.environment | {"PATH": path},
+        env=with_etcdpilot(folder),
         capture_output=True,
         text=True,
         check=False,
     )
     assert done.returncode == 0 and "world" in done.stdout, done.stdout + done.stderr
+
+
+def comparable_lines(output: str) -> set[str]:
+    """Without what differs from run to run: numbers, IDs, the leader, and the width of columns."""
+    output = re.sub(r"\b[0-9a-f]*[0-9][0-9a-f]*\b", "N", output).replace(" leader ", " voting ")
+    return {" ".join(line.split()) for line in output.splitlines()} - {""}
+
+
+def test_the_tutorial_works_without_hosts_and_shows_real_output(folder: Folder) -> None:
+    page = ROOT / "docs/start/tutorial.md"
+    steps = sections_of(page)
+    del steps[TUTORIAL_ON_HOSTS]
+    shown = type_page(page, folder.path, with_etcdpilot(folder), cluster="dev", sections=[*steps])
+    printed = comparable_lines("".join(blocks_in("".join(steps.values()), "text")))
+    assert printed and printed - comparable_lines(shown) == set(), shown
+
+
+@pytest.mark.timeout(600)
+def test_the_commands_of_the_outage_page_repair_each_outage(tmp_path: Path) -> None:
+    page = ROOT / "docs/guide/outage.md"
+    with_commands = {heading for heading, text in sections_of(page).items() if blocks_in(text)}
+    assert with_commands == {heading for outage in OUTAGES for heading in outage.sections}
+    cluster = Certified.at(tmp_path)
+    try:
+        old_authorities(StateFolder(cluster.state))
+        cluster.begin_with(3)
+        for outage in OUTAGES:
+            outage.cause(cluster)
+            type_page(
+                page, tmp_path, with_etcdpilot(cluster), cluster="dev", sections=outage.sections
+            )
+            assert cluster.run("kv", "get", "/app/name", "--raw").out == "Corner Shop", outage
+            cluster.run("health")
+    finally:
+        cluster.destroy()
 
 
 RUN_ALL = """
@@ -93,10 +143,9 @@ def test_the_commands_about_cluster_health_and_files_work_as_printed(folder: Fol
     """These pages need no hosts. tests/hosts runs the commands of the others."""
     folder.run("up")
     (folder.path / "etcd.service").write_text(UNIT)
-    path = f"{Path(sys.executable).parent}{os.pathsep}{folder.environment['PATH']}"
     for name in PAGES_WITHOUT_HOSTS:
         page = ROOT / f"docs/guide/{name}.md"
-        type_page(page, folder.path, folder.environment | {"PATH": path}, cluster="dev")
+        type_page(page, folder.path, with_etcdpilot(folder), cluster="dev")
 
 
 def test_the_tests_on_the_page_about_pytest_pass(tmp_path: Path) -> None:

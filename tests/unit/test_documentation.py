@@ -31,6 +31,7 @@ from etcdpilot.etcd.other_names import CLIENT
 from etcdpilot.model import errors
 from etcdpilot.model.codes import EXPLANATIONS, PROMISES
 from etcdpilot.observing.causes import CAUSES, cause_in
+from tests.command_blocks import blocks_of, sections_of
 from tests.unit.test_suggested_commands import problem
 
 ROOT = Path(__file__).parents[2]
@@ -55,14 +56,39 @@ def test_the_reference_is_up_to_date(tmp_path: Path) -> None:
         )
 
 
-def test_no_link_is_broken() -> None:
-    """Sphinx checks the links to headings when it builds the site."""
+def anchors_of(page: Path) -> set[str]:
+    return {re.sub(r"[^\w -]", "", title).lower().replace(" ", "-") for title in sections_of(page)}
+
+
+def test_every_link_leads_to_a_file_and_a_heading_that_exist() -> None:
     dead = []
-    for page in PAGES:
-        for target in re.findall(r"\]\((?!https?:|#)([^)#]+)", page.read_text()):
-            if not (page.parent / target).exists():
-                dead.append(f"{page_id(page)}: {target}")
+    for page in [*PAGES, *(ROOT / "docs/reference").glob("*.md"), ROOT / "lab/README.md"]:
+        for path, anchor in re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", page.read_text()):
+            target = page.parent / path if path else page
+            if not target.exists() or (anchor and anchor not in anchors_of(target)):
+                dead.append(f"{page_id(page)}: {path}#{anchor}")
     assert dead == []
+
+
+def test_every_page_that_the_code_names_exists() -> None:
+    files = [ROOT / "lab/README.md"]
+    for folder in ("src", "tests", "lab", "bench", "release"):
+        files += (ROOT / folder).rglob("*.py")
+    named = {name for path in files for name in re.findall(r"docs/[\w/-]+\.md", path.read_text())}
+    assert named and [name for name in named if not (ROOT / name).exists()] == []
+
+
+def test_the_readme_links_to_every_guide() -> None:
+    readme = (ROOT / "README.md").read_text()
+    guides = [page_id(page) for page in (ROOT / "docs/guide").glob("*.md")]
+    assert guides and [guide for guide in guides if f"({guide})" not in readme] == []
+
+
+def test_the_readme_installs_and_builds_as_the_tested_pages_do() -> None:
+    install, _, build = blocks_of(ROOT / "README.md")
+    assert install in blocks_of(ROOT / "docs/start/installation.md")
+    tested = next(blocks_of(ROOT / "docs/guide/hosts.md"))
+    assert set(build.splitlines()) <= set(tested.splitlines())
 
 
 def test_the_python_page_shows_the_tested_examples() -> None:
@@ -78,7 +104,7 @@ def test_the_python_page_shows_the_tested_examples() -> None:
 
 def test_every_method_on_the_page_about_python_etcd3_exists() -> None:
     """For each old method, the client either has a method of that name or suggests the new one."""
-    page = (ROOT / "docs/coming-from/python-etcd3.md").read_text()
+    page = sections_of(ROOT / "docs/guide/python.md")["Coming from python-etcd3"]
     rows = re.findall(r"^\| (`.*?) \| (.*?) \|$", page, re.M)
     assert len(rows) > 10
     for old, new in rows:

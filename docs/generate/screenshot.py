@@ -1,0 +1,60 @@
+"""Takes the picture of the dashboard: the plan that replaces a member of a real local cluster.
+
+`python -m docs.generate.screenshot FILE.webp`. It needs Playwright and Chromium, which `make lab`
+installs.
+"""
+
+from __future__ import annotations
+
+import base64
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+from playwright.sync_api import sync_playwright
+
+from lab.readiness import browser
+from tests.etcd_versions import all_versions
+from tests.local.changing import Cluster
+from tests.local.dashboard_server import Server
+
+WIDTH, HEIGHT = 1000, 905
+
+
+def main(picture: Path) -> None:
+    chromium = browser()
+    if chromium is None:
+        raise SystemExit("There is no Chromium on this machine. To install it, run: make lab")
+    cluster = Cluster.at(Path(tempfile.mkdtemp(prefix="screenshot-")))
+    server = Server(cluster)
+    try:
+        cluster.begin_with(3, "--etcd", str(all_versions()[-1].directory))
+        cluster.kill("etcd-1")
+        shutil.rmtree(cluster.state / "members/etcd-1/data")
+        server.start()
+        photograph(chromium, server.new_link(), picture)
+    finally:
+        if server.process is not None:
+            server.kill()
+        cluster.destroy()
+
+
+def photograph(chromium: str, login_link: str, picture: Path) -> None:
+    with sync_playwright() as driver:
+        # Chromium's sandbox does not start as root, which the lab needs.
+        window = driver.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
+        page = window.new_page(viewport={"width": WIDTH, "height": HEIGHT})
+        page.goto(login_link)
+        page.get_by_role("link", name="Members").click()
+        page.get_by_role("link", name="Replace etcd-1: show the plan").click()
+        page.get_by_role("button", name="Approve and carry out").wait_for()
+        # WebP is much smaller than PNG, and only Chromium's own protocol offers it.
+        session = page.context.new_cdp_session(page)
+        taken = session.send("Page.captureScreenshot", {"format": "webp", "quality": 80})
+        picture.write_bytes(base64.b64decode(taken["data"]))
+        window.close()
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

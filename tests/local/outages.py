@@ -1,0 +1,83 @@
+"""The outages of docs/guide/outage.md, in an order in which one cluster can go through them."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from tests.local.test_certificates import NAMES, Certified
+
+
+@dataclass(frozen=True)
+class Outage:
+    """What breaks the cluster, and the headings above the commands that repair it."""
+
+    cause: Callable[[Certified], None]
+    sections: tuple[str, ...]
+
+
+def delete_keys(cluster: Certified) -> None:
+    """The page exports revision 9, so the key exists then."""
+    for _ in range(8):
+        cluster.run("kv", "put", "/app/name", "Corner Shop")
+    cluster.run("backup", "save")
+    cluster.run("kv", "del", "/app", "--prefix")
+
+
+def delete_keys_and_compact(cluster: Certified) -> None:
+    cluster.run("kv", "del", "/app", "--prefix")
+    revision = cluster.run("status", "-o", "json").document["cluster"]["revision"]
+    cluster.run("ctl", "--", "compact", str(revision))
+
+
+def stop_two_members(cluster: Certified) -> None:
+    cluster.kill("etcd-1")
+    cluster.kill("etcd-2")
+
+
+def damage(cluster: Certified, member: str) -> None:
+    cluster.kill(member)
+    with (cluster.state / "members" / member / "data/member/snap/db").open("r+b") as database:
+        database.write(b"\xff" * 16384)
+
+
+def damage_one_member(cluster: Certified) -> None:
+    damage(cluster, "etcd-1")
+
+
+def damage_all_members(cluster: Certified) -> None:
+    for member in NAMES:
+        damage(cluster, member)
+
+
+def fill_the_database(cluster: Certified) -> None:
+    cluster.edit("etcd:\n", "etcd:\n  options: {quota-backend-bytes: 8MiB}\n")
+    cluster.run("apply", "--yes")
+    for _ in range(40):
+        if cluster.run("kv", "put", "/large", stdin="x" * 1_000_000, code=None).code:
+            break
+    assert "NOSPACE" in cluster.run("status", code=1).out
+
+
+def expire_certificates(cluster: Certified) -> None:
+    cluster.expire_all_certificates()
+    cluster.restart_all_and_expect_unhealthy()
+
+
+def lose_two_members(cluster: Certified) -> None:
+    stop_two_members(cluster)
+    for member in ("etcd-1", "etcd-2"):
+        shutil.rmtree(cluster.state / "members" / member / "data")
+
+
+OUTAGES = (
+    Outage(delete_keys, ("Keys were deleted",)),
+    Outage(delete_keys_and_compact, ("The revision is compacted",)),
+    Outage(stop_two_members, ("What to do in an outage", "No quorum")),
+    Outage(damage_one_member, ("A member does not start",)),
+    Outage(damage_all_members, ("All data is damaged",)),
+    Outage(fill_the_database, ("The database is full",)),
+    Outage(expire_certificates, ("Certificates have expired",)),
+    Outage(lose_two_members, ("The hosts are gone for good",)),
+)
