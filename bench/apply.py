@@ -4,106 +4,95 @@ Linux, for the test hosts.
 By hand is the fastest way without a tool. Certificates, units and environment files already exist.
 All hosts get them at the same time with one `tar | ssh` each, and start etcd. This ends when every
 etcd reports that it is ready. etcdpilot also makes the certificates, checks the hosts, takes a lock
-and writes a journal.
+and writes a journal. An `apply` without changes is compared with the same script.
 
 Then both are measured again with a slow network: every machine's packets are delayed by 25 ms, so a
 round trip between two machines takes 50 ms.
 
     python -m bench.apply [--rounds 5] [--round-trip 50] [--ansible ANSIBLE_PLAYBOOK]
-
-Exits with 1 if a result is worse than its budget.
 """
 
 from __future__ import annotations
 
-import argparse
-import os
 import shlex
 import shutil
-import statistics
 import subprocess
 import sys
-import tempfile
-import time
 from collections.abc import Callable
 from pathlib import Path
 
+from bench.harness import Report, command_line, in_turns, scratch, timed
 from lab import Lab
 from lab.host import Host
 from tests.hosts.site import ETCD, Site
 
-BUDGET_RATIO, BUDGET_AGAIN, BUDGET_SLOW = 1.5, 0.7, 5.0
+FIRST, AGAIN, DISTANT = 1.5, 0.3, 0.9
+Runs = tuple[float, ...]  # the seconds of the first run, and of a second one without changes
 
 
 def main() -> int:
-    said = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    parser = command_line(__doc__, rounds=5)
+    parser.add_argument(
+        "--round-trip", type=float, default=50, help="milliseconds. 0: no slow network"
     )
-    said.add_argument("--rounds", type=int, default=5)
-    said.add_argument(
-        "--round-trip",
-        type=float,
-        default=50,
-        help="milliseconds. 0: do not measure a slow network",
-    )
-    said.add_argument(
+    parser.add_argument(
         "--ansible", default="", help="also measure Ansible, with this ansible-playbook command"
     )
-    options = said.parse_args()
-    with Lab.up(3, purpose="bench") as lab, tempfile.TemporaryDirectory() as scratch:
-        payloads = ready_payloads(lab, Path(scratch) / "ready")
-        raw, ours, again = in_turns(lab, Path(scratch) / "fast", payloads, options.rounds)
-        kept = [ours / raw <= BUDGET_RATIO, again <= BUDGET_AGAIN]
-        print(
-            f"medians: by hand {raw:.2f} s   apply {ours:.2f} s = {ours / raw:.2f}x (budget {BUDGET_RATIO}x)"
-        )
-        print(f"         again {again:.2f} s (budget {BUDGET_AGAIN} s)")
-        if options.round_trip:
-            raw, ours, again = in_turns(
-                lab,
-                Path(scratch) / "slow",
-                payloads,
-                (options.rounds + 1) // 2,
-                options.round_trip / 2,
-            )
-            kept.append(ours <= BUDGET_SLOW)
-            print(
-                f"round trips of {options.round_trip:g} ms: by hand {raw:.2f} s   apply {ours:.2f} s (budget {BUDGET_SLOW} s)"
-            )
-            print(f"         again {again:.2f} s")
+    options = parser.parse_args()
+    report = Report()
+    with Lab.up(3, purpose="bench") as lab, scratch() as folder:
+        payloads = ready_payloads(lab, folder / "ready")
+        ways: dict[str, Callable[[], Runs]] = {
+            "ours": lambda: apply_twice(lab, 0),
+            "script": lambda: by_script(lab, payloads, 0),
+        }
         if options.ansible:
-            measure_ansible(lab, Path(scratch), payloads, options.ansible)
-        return 0 if all(kept) else 1
+            ways["Ansible"] = lambda: by_ansible(lab, folder, payloads, options.ansible)
+        times = compare(options.rounds, ways)
+        first, again = times["ours"]
+        report.ratio("first apply", first, times["script"][0], "a script", FIRST)
+        report.ratio("apply without changes", again, times["script"][0], "a script", AGAIN)
+        if options.ansible:
+            report.ratio("first apply", first, times["Ansible"][0], "Ansible")
+            report.ratio("apply without changes", again, times["Ansible"][1], "Ansible")
+        if options.round_trip:
+            over_a_distance(report, lab, payloads, (options.rounds + 1) // 2, options.round_trip)
+    return report.exit_code
 
 
-def in_turns(
-    lab: Lab, folder: Path, payloads: list[Path], rounds: int, latency: float = 0
-) -> tuple[float, float, float]:
-    """Median times by hand, of the first `apply`, and of a second `apply` without changes.
-    `latency` delays the packets of every machine, in milliseconds."""
-    raw, ours, again = [], [], []
-    for number in range(rounds):
-        load = os.getloadavg()[0]
-        lab.clean(3)
-        lab.latency(latency)
-        raw.append(timed(lambda: raw_build(lab, payloads)))
-        require_answers(lab, payloads)
-        lab.clean(3)
-        site = Site(lab, folder / f"site-{number}").init(bare=True)
-        lab.latency(latency)
-        ours.append(timed(site.apply))
-        again.append(timed(site.apply))
-        print(
-            f"round {number + 1}: by hand {raw[-1]:.2f} s   apply {ours[-1]:.2f} s   again {again[-1]:.2f} s   load {load:.1f}"
-        )
-    lab.heal()
-    return statistics.median(raw), statistics.median(ours), statistics.median(again)
+def over_a_distance(
+    report: Report, lab: Lab, payloads: list[Path], rounds: int, round_trip: float
+) -> None:
+    ways = {
+        "ours": lambda: apply_twice(lab, round_trip),
+        "script": lambda: by_script(lab, payloads, round_trip),
+    }
+    times = compare(rounds, ways)
+    (first, again), (script,) = times["ours"], times["script"]
+    report.ratio(f"first apply over {round_trip:g} ms", first, script, "a script", DISTANT)
+    report.ratio(f"apply without changes over {round_trip:g} ms", again, script, "a script")
 
 
-def timed(do: Callable[[], object]) -> float:
-    began = time.monotonic()
-    do()
-    return time.monotonic() - began
+def compare(rounds: int, ways: dict[str, Callable[[], Runs]]) -> dict[str, list[Runs]]:
+    """For each way, the times of all first runs, and those of all second runs."""
+    runs = in_turns(rounds, ways)
+    return {name: list(zip(*each, strict=True)) for name, each in runs.items()}
+
+
+def apply_twice(lab: Lab, round_trip: float) -> Runs:
+    lab.clean(3)
+    with scratch() as folder:
+        site = Site(lab, folder).init(bare=True)
+        lab.latency(round_trip / 2)
+        return timed(site.apply), timed(site.apply)
+
+
+def by_script(lab: Lab, payloads: list[Path], round_trip: float) -> Runs:
+    lab.clean(3)
+    lab.latency(round_trip / 2)
+    took = timed(lambda: raw_build(lab, payloads))
+    require_answers(lab, payloads)
+    return (took,)
 
 
 def ready_payloads(lab: Lab, folder: Path) -> list[Path]:
@@ -162,7 +151,7 @@ def require_answers(lab: Lab, payloads: list[Path]) -> None:
     )
 
 
-def measure_ansible(lab: Lab, folder: Path, payloads: list[Path], command: str) -> None:
+def by_ansible(lab: Lab, folder: Path, payloads: list[Path], command: str) -> Runs:
     """Run the playbook `ansible/etcd.yaml` twice. Its certificates already exist, as for the work
     by hand."""
     here = Path(__file__).parent / "ansible"
@@ -188,9 +177,9 @@ def measure_ansible(lab: Lab, folder: Path, payloads: list[Path], command: str) 
     ]
     argv += ["-e", f"version={ETCD}", here / "etcd.yaml"]
     environment = {"ANSIBLE_PIPELINING": "1", "ANSIBLE_PYTHON_INTERPRETER": "auto_silent"}
-    for what in ("first run", "second run"):
-        took = timed(lambda: lab.controller(argv, env=environment, timeout=300))
-        print(f"ansible, {what}: {took:.2f} s")
+    return tuple(
+        timed(lambda: lab.controller(argv, env=environment, timeout=300)) for _ in range(2)
+    )
 
 
 def give_python(host: Host) -> None:

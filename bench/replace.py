@@ -6,17 +6,13 @@ starts with the same certificates and flags as before. etcdctl promotes the lear
 allows it. The work is done when the new member answers a linearizable read.
 
     python -m bench.replace [--rounds 3] [--megabytes 500]
-
-Exits with 1 if etcdpilot takes more than 1.5 times as long.
 """
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import json
 import os
-import statistics
 import subprocess
 import sys
 import time
@@ -24,36 +20,30 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from bench.harness import Report, command_line, in_turns, run, timed, wait_for
+from bench.local_cluster import etcdpilot_command
 from etcdpilot.clusterfile.local_cluster import is_free
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.etcd_versions import all_versions
 
-BUDGET_RATIO = 1.5
+BUDGET = 1.5
 DEAD = "etcd-1"
 PIECE = 1_000_000
 
 
 def main() -> int:
-    said = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    said.add_argument("--rounds", type=int, default=3)
-    said.add_argument("--megabytes", type=int, default=500)
-    options = said.parse_args()
-    found: dict[str, list[float]] = {"etcdpilot": [], "by hand": []}
-    for turn in range(options.rounds):
-        for who, replace in (("etcdpilot", ours), ("by hand", by_hand)):
-            found[who].append(once(replace, options.megabytes))
-            print(
-                f"round {turn + 1}, {who}: {found[who][-1]:.2f} s, load {os.getloadavg()[0]:.1f}",
-                flush=True,
-            )
-    mine, theirs = (statistics.median(each) for each in found.values())
-    print(
-        f"medians: by hand {theirs:.2f} s   member replace {mine:.2f} s = {mine / theirs:.2f}x (budget {BUDGET_RATIO}x)"
-    )
-    return 0 if mine / theirs <= BUDGET_RATIO else 1
+    parser = command_line(__doc__, rounds=3)
+    parser.add_argument("--megabytes", type=int, default=500)
+    options = parser.parse_args()
+    ways = {
+        "ours": lambda: once(ours, options.megabytes),
+        "script": lambda: once(by_hand, options.megabytes),
+    }
+    times = in_turns(options.rounds, ways)
+    report = Report()
+    report.ratio("member replace", times["ours"], times["script"], "a script", BUDGET)
+    return report.exit_code
 
 
 def once(replace: Callable[[LocalCluster, list[str]], None], megabytes: int) -> float:
@@ -64,9 +54,7 @@ def once(replace: Callable[[LocalCluster, list[str]], None], megabytes: int) -> 
         command = running_as(cluster, DEAD)
         cluster.kill(DEAD)
         until_its_ports_are_free(cluster)
-        began = time.monotonic()
-        replace(cluster, command)
-        took = time.monotonic() - began
+        took = timed(lambda: replace(cluster, command))
         until_it_reads(cluster)
         return took
 
@@ -75,11 +63,7 @@ def until_its_ports_are_free(cluster: LocalCluster) -> None:
     """A process with a large database ends some time before its ports are free."""
     own = next(member for member in cluster.members if member.name == DEAD)
     ports = [MemberUrl.parse(url).port for url in (own.client_url, own.peer_url)]
-    deadline = time.monotonic() + 60
-    while not all(is_free("127.0.0.1", port) for port in ports):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"the ports of {DEAD} are still in use")
-        time.sleep(0.01)
+    wait_for(lambda: all(is_free("127.0.0.1", port) for port in ports), "free ports", 0.01)
 
 
 async def filled(cluster: LocalCluster, megabytes: int) -> None:
@@ -98,9 +82,7 @@ def running_as(cluster: LocalCluster, name: str) -> list[str]:
 
 
 def ours(cluster: LocalCluster, _: list[str]) -> None:
-    where = ["-f", str(cluster.file), "--state", str(cluster.directory)]
-    command = [sys.executable, "-m", "etcdpilot", "member", "replace", DEAD, *where, "--yes"]
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    run(etcdpilot_command(cluster, "member", "replace", DEAD, "--yes"))
 
 
 def by_hand(cluster: LocalCluster, command: list[str]) -> None:
@@ -117,8 +99,8 @@ def by_hand(cluster: LocalCluster, command: list[str]) -> None:
     subprocess.Popen(
         command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True
     )
-    while etcdctl(cluster, others, "member", "promote", f"{new:x}", check=False) is None:
-        time.sleep(0.05)
+    promote = ("member", "promote", f"{new:x}")
+    wait_for(lambda: etcdctl(cluster, others, *promote, check=False) is not None, "the promotion")
     until_it_reads(cluster)
 
 
@@ -129,18 +111,16 @@ def members_of(cluster: LocalCluster, endpoints: list[str]) -> list[dict[str, An
 
 def until_it_reads(cluster: LocalCluster) -> None:
     own = next(member for member in cluster.members if member.name == DEAD)
-    while etcdctl(cluster, [own.client_url], "get", "/bench/0", "--keys-only", check=False) is None:
-        time.sleep(0.05)
+    get = ("get", "/bench/0", "--keys-only")
+    wait_for(lambda: etcdctl(cluster, [own.client_url], *get, check=False) is not None, "a read")
 
 
 def etcdctl(
     cluster: LocalCluster, endpoints: list[str], *words: str, check: bool = True
 ) -> str | None:
     environment = cluster.environment | {"ETCDCTL_ENDPOINTS": ",".join(endpoints)}
-    done = subprocess.run(
-        [cluster.etcdctl, *words], env=environment, capture_output=True, text=True, check=check
-    )
-    return done.stdout if done.returncode == 0 else None
+    done = run([cluster.etcdctl, *words], env=environment, code=0 if check else None)
+    return done.stdout.decode() if done.returncode == 0 else None
 
 
 if __name__ == "__main__":

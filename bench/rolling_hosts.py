@@ -4,84 +4,31 @@ hosts.
 
     python -m bench.rolling_hosts [--rounds 3] [--only restart|option|upgrade]
 
-Writes start on schedule, even if earlier ones have no answer yet. An attempt that has no answer
-after one second is repeated at the next member. By hand: `systemctl restart` over SSH on one host
-after the other, each time followed by etcdctl until the member is healthy. The leader is not moved
-before. For the upgrade, the new programs are first copied to all hosts, and then a link is changed
-on each.
-
-Exits with 1 if a result is worse than its budget:
-
-- 1.2 times the time by hand
-- no pause of writes over 0.1 s
-- one change of leader
-- no write is repeated twice
-- two repeated writes for each member that restarts, and one for a change of leader
+By hand: `systemctl restart` over SSH on one host after the other, each time followed by etcdctl
+until the member is healthy. The leader is not moved before. For the upgrade, the new binaries are
+first copied to all hosts, and then a link is changed on each.
 """
 
 from __future__ import annotations
 
-import argparse
-import os
 import re
-import statistics
 import sys
-import tempfile
-import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
-from etcdpilot.testing.load import LoadProcess
+from bench.harness import Report, command_line, in_turns, scratch, wait_for
+from bench.writing import Noticed, on_hosts, report_rolling
 from lab import Lab
 from lab.host import Host
 from tests.etcd_versions import all_versions
 from tests.hosts.site import Site
 
-RATE = 200.0
 OLD, NEW = "3.4.23", "3.5.30"
-BUDGET_RATIO, BUDGET_GAP = 1.2, 0.1
-
-
-@dataclass(frozen=True)
-class Seen:
-    seconds: float
-    gap: float  # seconds
-    repeats: int
-    most_of_one: int
-    changes: int  # of leader
-    lost: int
 
 
 def etcd(version: str) -> Path:
     return next(each.directory for each in all_versions() if each.version == version)
-
-
-def measured(site: Site, roll: Callable[[Site], None], folder: Path) -> Seen:
-    urls = [f"https://{host.address}:2379" for host in site.lab.hosts]
-    folder.mkdir(parents=True)
-    beside = LoadProcess(urls, folder / "load.json", keys=site.state, rate=RATE)
-    beside.begin(site.lab.start)
-    term = max_term(site)
-    began = time.monotonic()
-    try:
-        roll(site)
-        seconds = time.monotonic() - began
-        changes = max_term(site) - term
-        time.sleep(0.5)  # for the answers to the last writes
-        seen = beside.end()
-    finally:
-        beside.kill()
-    lost = (
-        len(seen["lost"]) + seen["given_up"] + len(seen["not_watched"]) + len(seen["watched_twice"])
-    )
-    return Seen(
-        seconds, seen["longest_gap"], seen["repeats"], seen["most_repeats_of_one"], changes, lost
-    )
-
-
-def max_term(site: Site) -> int:
-    return max(row["raft_term"] or 0 for row in site.json_output("status")["members"])
 
 
 def restarted(site: Site) -> None:
@@ -145,8 +92,7 @@ def until_healthy(site: Site, host: Host) -> None:
         "endpoint",
         "health",
     ]
-    while site.lab.controller(command, check=False, env=env).returncode:
-        time.sleep(0.05)
+    wait_for(lambda: not site.lab.controller(command, check=False, env=env).returncode, host.name)
 
 
 WAYS: dict[str, tuple[Callable[[Site], None], Callable[[Site], None]]] = {
@@ -167,56 +113,22 @@ def built(lab: Lab, folder: Path) -> Site:
     return site
 
 
+def measure(lab: Lab, change: Callable[[Site], None]) -> Noticed:
+    with scratch() as folder:
+        return on_hosts(built(lab, folder), change)
+
+
 def main() -> int:
-    said = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    said.add_argument("--rounds", type=int, default=3)
-    said.add_argument("--only", choices=tuple(WAYS))
-    options = said.parse_args()
-    kept = []
-    with Lab.up(3, purpose="rolling") as lab, tempfile.TemporaryDirectory() as scratch:
-        for name, (ours, hand) in WAYS.items():
-            if options.only in (None, name):
-                kept.append(compared(name, lab, Path(scratch) / name, ours, hand, options.rounds))
-    return 0 if all(kept) else 1
-
-
-def compared(
-    name: str,
-    lab: Lab,
-    folder: Path,
-    ours: Callable[[Site], None],
-    hand: Callable[[Site], None],
-    rounds: int,
-) -> bool:
-    found: dict[str, list[Seen]] = {"etcdpilot": [], "by hand": []}
-    for turn in range(rounds):
-        for who, roll in (("etcdpilot", ours), ("by hand", hand)):
-            site = built(lab, folder / f"{who}-{turn}".replace(" ", "-"))
-            found[who].append(measured(site, roll, folder / f"load-{who}-{turn}".replace(" ", "-")))
-            print(f"  {name}, {who}: {found[who][-1]}, load {os.getloadavg()[0]:.1f}", flush=True)
-    mine, theirs = (statistics.median(each.seconds for each in runs) for runs in found.values())
-    worst = found["etcdpilot"]
-    missed = [
-        *([f"{mine / theirs:.2f} times the time by hand"] if mine / theirs > BUDGET_RATIO else []),
-        *(["a pause over 0.1 s"] if max(each.gap for each in worst) > BUDGET_GAP else []),
-        *(["a write repeated twice"] if max(each.most_of_one for each in worst) > 1 else []),
-        *(
-            ["too many repeats"]
-            if any(each.repeats > 2 * 3 + each.changes for each in worst)
-            else []
-        ),
-        *(["more than one change of leader"] if max(each.changes for each in worst) > 1 else []),
-        *(["a write lost"] if any(each.lost for each in worst) else []),
-    ]
-    print(
-        f"{name}: {mine:.2f} s, by hand {theirs:.2f} s = {mine / theirs:.2f}x (budget {BUDGET_RATIO}x); "
-        f"longest pause {max(each.gap for each in worst) * 1000:.0f} ms, "
-        f"by hand {max(each.gap for each in found['by hand']) * 1000:.0f} ms"
-        + (f"; OVER BUDGET: {', '.join(missed)}" if missed else "")
-    )
-    return not missed
+    parser = command_line(__doc__, rounds=3)
+    parser.add_argument("--only", choices=tuple(WAYS))
+    options = parser.parse_args()
+    report = Report()
+    with Lab.up(3, purpose="rolling") as lab:
+        for work in [options.only] if options.only else WAYS:
+            ours, script = (partial(measure, lab, change) for change in WAYS[work])
+            runs = in_turns(options.rounds, {"ours": ours, "script": script})
+            report_rolling(report, work, runs["ours"], runs["script"])
+    return report.exit_code
 
 
 if __name__ == "__main__":

@@ -1,0 +1,88 @@
+"""Times a change of a cluster beside a writer and a watcher, and reports what they notice.
+
+Writes start on schedule, even if earlier ones have no answer yet. An attempt that has no answer
+after one second is repeated at the next member.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from bench.harness import Report, scratch, timed
+from etcdpilot.testing.load import LoadProcess
+from lab.site import Site
+
+RATE = 200.0  # writes a second
+LONGEST_PAUSE = 100  # milliseconds
+WRONG = ("lost", "not_watched", "watched_twice", "out_of_order")
+
+
+@dataclass(frozen=True)
+class Noticed:
+    seconds: float
+    pause: float  # milliseconds
+    repeats: int
+    most_repeats_of_one: int
+    elections: int
+    wrong: int  # writes that were lost or given up; events that were missed, doubled or late
+
+
+def beside_a_writer(
+    change: Callable[[], object],
+    endpoints: Sequence[str],
+    keys: Path,
+    start: Callable[[Any], subprocess.Popen[Any]],
+    term: Callable[[], int],
+) -> Noticed:
+    """`start` starts the writer's process. `term` asks the cluster for its raft term."""
+    with scratch() as folder:
+        writer = LoadProcess(endpoints, folder / "load.json", keys=keys, rate=RATE).begin(start)
+        try:
+            before = term()
+            seconds = timed(change)
+            elections = term() - before
+            time.sleep(0.5)  # for the answers to the last writes
+            seen = writer.end()
+        finally:
+            writer.kill()
+    return Noticed(
+        seconds,
+        seen["longest_gap"] * 1000,
+        seen["repeats"],
+        seen["most_repeats_of_one"],
+        elections,
+        sum(len(seen[each]) for each in WRONG) + seen["given_up"],
+    )
+
+
+def on_hosts(site: Site, change: Callable[[Site], object]) -> Noticed:
+    def term() -> int:
+        return max(row["raft_term"] or 0 for row in site.json_output("status")["members"])
+
+    endpoints = [f"https://{host.address}:2379" for host in site.lab.hosts]
+    return beside_a_writer(lambda: change(site), endpoints, site.state, site.lab.start, term)
+
+
+def report_clients(report: Report, work: str, runs: Sequence[Noticed]) -> None:
+    """The worst round counts."""
+    report.limit(f"{work}, longest pause", max(run.pause for run in runs), LONGEST_PAUSE, "ms")
+    report.limit(f"{work}, repeats of one write", max(run.most_repeats_of_one for run in runs), 1)
+    report.limit(f"{work}, lost writes and wrong events", sum(run.wrong for run in runs), 0)
+
+
+def report_rolling(
+    report: Report, work: str, ours: Sequence[Noticed], by_hand: Sequence[Noticed]
+) -> None:
+    """For a change that restarts each of three members once."""
+    times = ([run.seconds for run in runs] for runs in (ours, by_hand))
+    report.ratio(work, *times, "a script", 1.2)
+    report_clients(report, work, ours)
+    report.limit(f"{work}, elections", max(run.elections for run in ours), 1)
+    # Two writes may be repeated for each member that restarts, and one for an election.
+    report.limit(f"{work}, repeated writes", max(run.repeats - run.elections for run in ours), 6)
+    report.figure(f"{work}, longest pause by script", f"{max(run.pause for run in by_hand):.0f} ms")
