@@ -117,7 +117,7 @@ def ready_payloads(lab: Lab, folder: Path) -> list[Path]:
 
 SCRIPT = f"""
 set -e
-systemd-sysusers --inline 'u etcd - "etcd" /'
+systemd-sysusers --inline 'u etcd - "etcd" /' 2>/dev/null
 tar -x -C /
 chown -R etcd: /etc/etcd/tls
 for name in etcd etcdctl etcdutl; do ln -s /usr/local/lib/etcdpilot/etcd-{ETCD}/$name /usr/local/bin/$name; done

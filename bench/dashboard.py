@@ -1,64 +1,57 @@
 """Measures how long the pages of the dashboard take to load, and how soon they show a change.
-`etcdctl endpoint status` is measured for comparison.
+Both are compared with `etcdctl endpoint status`.
 
     python -m bench.dashboard [--rounds 15] [--keys 1000000] [--etcd DIRECTORY]
 
-Exits with 1 if a page takes more than 300 ms, or if a change is not shown within a second. A page
-is complete when Chromium has loaded it. Without a browser, it is complete when its HTML has
+A page is complete when Chromium has loaded it. Without a browser, it is complete when its HTML has
 arrived.
 """
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import sys
-import tempfile
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from importlib import import_module
-from pathlib import Path
-from statistics import median
 from typing import Any
 
-from bench.up import exports, named, quiet
+from bench.harness import Report, command_line, in_turns, scratch, timed, wait_for
+from bench.local_cluster import Etcdctl, add_etcd_option, etcd_words
 from etcdpilot import Client, Put
 from etcdpilot.etcd.channels import Tls
 from lab.readiness import browser
 from tests.local.changing import Cluster
 from tests.local.dashboard_server import Server
 
-PAGE_SECONDS, CHANGE_SECONDS = 0.3, 1.0
+PAGE, CHANGE = 6.5, 20
 PAGES = {"overview": "", "members": "members", "keys": "keys", "space": "space"}
 IN_ONE = 100  # keys that are written in one transaction
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=15)
+    parser = add_etcd_option(command_line(__doc__, rounds=15))
     parser.add_argument("--keys", type=int, default=1_000_000)
-    parser.add_argument("--etcd", default="", help="A directory with etcd and etcdctl.")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="etcdpilot-bench-") as root:
-        cluster = Cluster.at(Path(root)).begin_with(3, *named(options.etcd))
+    report = Report()
+    with scratch() as root:
+        cluster = Cluster.at(root).begin_with(3, *etcd_words(options.etcd))
         server = Server(cluster)
         try:
             asyncio.run(fill(cluster, options.keys))
             server.start()
             server.log_in()
-            with opened(server) as show:
-                pages = measure_pages(cluster, server, show, options.rounds)
-            changes = [seconds_to_show_a_leader(server) for _ in range(options.rounds)]
+            measure(report, server, options.rounds)
         finally:
             if server.process is not None:
                 server.kill()
             cluster.destroy()
-    return report(pages, changes)
+    return report.exit_code
 
 
 def client(cluster: Cluster) -> Client:
-    settings = exports(cluster)
+    settings = Etcdctl.of(cluster).environment
     tls = Tls.from_files(*(settings[f"ETCDCTL_{name}"] for name in ("CACERT", "CERT", "KEY")))
     return Client(settings["ETCDCTL_ENDPOINTS"].split(","), tls)
 
@@ -93,24 +86,18 @@ def opened(server: Server) -> Iterator[Callable[[str], Any]]:
         started.close()
 
 
-def measure_pages(
-    cluster: Cluster, server: Server, show: Callable[[str], Any], rounds: int
-) -> dict[str, list[float]]:
-    settings = exports(cluster)
-    bare = [settings["ETCDCTL"], "endpoint", "status", "--cluster"]
-    found: dict[str, list[float]] = {}
-    for number in range(rounds + 1):
-        turns: dict[str, Callable[[], Any]] = {
-            name: lambda path=path: show(f"/c/dev/{path}")  # type: ignore[misc]
-            for name, path in PAGES.items()
+def measure(report: Report, server: Server, rounds: int) -> None:
+    status = partial(Etcdctl.of(server.cluster).seconds, "endpoint", "status", "--cluster")
+    alternative = "etcdctl endpoint status"
+    with opened(server) as show:
+        ways = {
+            name: partial(timed, partial(show, f"/c/dev/{path}")) for name, path in PAGES.items()
         }
-        turns["etcdctl endpoint status"] = lambda: quiet(bare, cluster, settings)
-        for name, act in turns.items():
-            began = time.perf_counter()
-            act()
-            if number:  # the first round fills caches
-                found.setdefault(name, []).append(time.perf_counter() - began)
-    return found
+        times = in_turns(rounds, ways | {alternative: status}, warm_up=True)
+    for name in PAGES:
+        report.ratio(f"page {name}", times[name], times[alternative], alternative, PAGE)
+    times = in_turns(rounds, {"ours": lambda: seconds_to_show_a_leader(server), "theirs": status})
+    report.ratio("show a new leader", times["ours"], times["theirs"], alternative, CHANGE)
 
 
 def seconds_to_show_a_leader(server: Server) -> float:
@@ -118,12 +105,12 @@ def seconds_to_show_a_leader(server: Server) -> float:
     rows = server.document("/c/dev/members.json")
     other = next(row["name"] for row in rows if not row["is_leader"])
     asyncio.run(move(server.cluster, other))
-    began = time.perf_counter()
-    while not any(
-        row["is_leader"] and row["name"] == other for row in server.document("/c/dev/members.json")
-    ):
-        time.sleep(0.01)
-    return time.perf_counter() - began
+
+    def is_shown() -> bool:
+        rows = server.document("/c/dev/members.json")
+        return any(row["is_leader"] and row["name"] == other for row in rows)
+
+    return timed(lambda: wait_for(is_shown, "the new leader", 0.01))
 
 
 async def move(cluster: Cluster, name: str) -> None:
@@ -133,17 +120,6 @@ async def move(cluster: Cluster, name: str) -> None:
             one = etcd.at(each.client_urls[0])
             if (await one.maintenance.status()).is_leader:
                 await one.maintenance.move_leader(members[name].id)
-
-
-def report(pages: dict[str, list[float]], changes: list[float]) -> int:
-    other = median(pages["etcdctl endpoint status"])
-    missed = median(changes) > CHANGE_SECONDS
-    for name, times in pages.items():
-        taken = median(times)
-        missed |= name in PAGES and taken > PAGE_SECONDS
-        print(f"{name}: {taken * 1000:.0f} ms = {taken / other:.2f} x")
-    print(f"a new leader is shown after {median(changes):.2f} s, at most {max(changes):.2f} s")
-    return int(missed)
 
 
 if __name__ == "__main__":

@@ -1,229 +1,206 @@
-"""Measures how long it takes to restore a cluster, and to recover one that has lost its quorum. The
-restore is also done by hand, with etcd's own tool and the same flags.
+"""Measures `restore` and `recover quorum`, and compares them with the steps of etcd's guide.
 
-    python -m bench.restore [--megabytes 150] [--rounds 3] [--hosts]
+    python -m bench.restore [--rounds 3] [--megabytes 150] [--hosts]
 
 By hand: stop all members, run `snapshot restore` for all three at the same time, start them, and
-wait until they are healthy. `etcdpilot restore` also checks the snapshot, keeps the old data, gives
-the cluster a new identity, and verifies the result.
+wait until they are healthy. After the loss of the quorum, the guide has the same steps, with the
+database of the survivor as the snapshot. etcdpilot also checks the snapshot, keeps the old data,
+gives the cluster a new identity, and verifies the result.
 
-Exits with 1 if a result is worse than its budget: 1.5 times the time by hand for a restore, ten
-seconds for a lost quorum on this machine, and a minute over SSH. SSH is only measured with
-`--hosts`, which needs root, for three test hosts.
+`--hosts` also measures `recover quorum` over SSH. It needs root on Linux, for the test hosts.
 """
 
 from __future__ import annotations
 
-import argparse
-import os
+import shlex
 import shutil
 import signal
-import statistics
 import subprocess
 import sys
-import tempfile
-import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from bench.harness import (
+    Report,
+    command_line,
+    in_turns,
+    plain_environment,
+    run,
+    scratch,
+    seconds,
+    timed,
+    until_it_succeeds,
+)
+from bench.local_cluster import etcdpilot_command
 from etcdpilot.hosts.processes import processes_of
+from etcdpilot.model.observation import Process
 from etcdpilot.testing.local_cluster import LocalCluster
+from lab import Lab
+from tests.hosts.site import ETCD, Site
 from tests.local.snapshot_lab import fill_in_bulk
 
-RATIO, LOCAL_SECONDS, HOSTS_SECONDS = 1.5, 10.0, 60.0
+RESTORE, RECOVER, RECOVER_OVER_SSH = 1.5, 1.1, 6
 OPTIONS = {"quota-backend-bytes": str(8 << 30)}
-ENVIRONMENT = {
-    name: value for name, value in os.environ.items() if not name.startswith(("ETCD", "PYTHONDONT"))
-}
 
 
-def product(cluster: LocalCluster, *words: str) -> None:
-    command = [
-        sys.executable,
-        "-m",
-        "etcdpilot",
-        "-f",
-        str(cluster.file),
-        "--state",
-        str(cluster.directory),
-    ]
-    subprocess.run([*command, *words], check=True, stdout=subprocess.DEVNULL, env=ENVIRONMENT)
+def main() -> int:
+    parser = command_line(__doc__, rounds=3)
+    parser.add_argument("--megabytes", type=int, default=150)
+    parser.add_argument("--hosts", action="store_true")
+    options = parser.parse_args()
+    report = Report()
+    locally(report, options.megabytes, options.rounds)
+    if options.hosts:
+        over_ssh(report, options.megabytes, options.rounds)
+    return report.exit_code
+
+
+def locally(report: Report, megabytes: int, rounds: int) -> None:
+    with scratch() as folder, LocalCluster(timers="default", options=OPTIONS) as cluster:
+        fill(cluster, megabytes)
+        snapshot = folder / "snapshot.db"
+        run(etcdpilot_command(cluster, "backup", "save", snapshot))
+        report.figure("snapshot", f"{snapshot.stat().st_size / 2**20:.0f} MiB")
+        ways = {
+            "script": lambda: by_script(cluster, snapshot),
+            "restore": lambda: with_etcdpilot(cluster, "restore", snapshot),
+            "recover": lambda: lose_quorum_and_recover(cluster),
+        }
+        times = in_turns(rounds, ways)
+    report.ratio("restore", times["restore"], times["script"], "a script", RESTORE)
+    report.ratio("recover quorum", times["recover"], times["script"], "a script", RECOVER)
 
 
 def fill(cluster: LocalCluster, megabytes: int) -> None:
     async def put() -> None:
-        client = cluster.client()
-        try:
+        async with cluster.client() as client:
             await fill_in_bulk(client, megabytes * 200, 5_000)
-        finally:
-            await client.close()
 
     cluster._run(put)
 
 
-class Raw:
-    """A restore by hand, with the steps of etcd's guide. It has its own data directories, so that
-    those of etcdpilot stay unchanged."""
+def with_etcdpilot(cluster: LocalCluster, *words: str | Path) -> float:
+    took = seconds(etcdpilot_command(cluster, *words, "--yes"))
+    for path in cluster.directory.glob("members/*/data.aside-*"):
+        shutil.rmtree(path)
+    return took
 
-    def __init__(self, cluster: LocalCluster, folder: Path) -> None:
-        self.cluster, self.folder = cluster, folder
-        self.running = {
-            member.name: processes_of(
-                str(cluster._host(member.name).script), cluster._host(member.name).data
-            )[0]
-            for member in cluster.members
-        }
 
-    def data(self, name: str) -> Path:
-        return self.folder / name
+def lose_quorum_and_recover(cluster: LocalCluster) -> float:
+    for member in cluster.members[1:]:
+        cluster.kill(member.name)
+        shutil.rmtree(cluster.wanted.member(member.name).paths.data)
+    return with_etcdpilot(cluster, "recover", "quorum")
 
-    def restore(self, snapshot: Path) -> float:
-        began = time.monotonic()
-        self.stop(signal.SIGTERM)
+
+def by_script(cluster: LocalCluster, snapshot: Path) -> float:
+    """Restores into other data directories, so that those of etcdpilot stay unchanged."""
+    hosts = {member.name: cluster._host(member.name) for member in cluster.members}
+    running = {name: processes_of(str(host.script), host.data)[0] for name, host in hosts.items()}
+    started: list[subprocess.Popen[bytes]] = []
+
+    def restore(folder: Path) -> None:
+        for name in running:
+            cluster._signal(name, signal.SIGTERM)
+        for name in running:
+            cluster._wait_gone(name)
         with ThreadPoolExecutor(3) as threads:
-            list(threads.map(lambda name: self.restore_one(name, snapshot), self.running))
-        started = [self.start(name) for name in self.running]
-        healthy = [self.cluster.etcdctl, "endpoint", "health"]
-        while subprocess.run(
-            healthy, env=self.cluster.environment, capture_output=True, check=False
-        ).returncode:
-            time.sleep(0.05)
-        took = time.monotonic() - began
-        for process in started:
-            process.kill()
-            process.wait()
-        return took
+            list(threads.map(lambda name: restore_one(cluster, snapshot, folder / name), running))
+        started.extend(start(process, folder / name) for name, process in running.items())
+        until_it_succeeds([cluster.etcdctl, "endpoint", "health"], env=cluster.environment)
 
-    def stop(self, number: int) -> None:
-        for member in self.cluster.members:
-            self.cluster._signal(member.name, number)
-        for member in self.cluster.members:
-            self.cluster._wait_gone(member.name)
-
-    def restore_one(self, name: str, snapshot: Path) -> None:
-        folder = Path(self.cluster.etcdctl).parent
-        tool = folder / "etcdutl" if (folder / "etcdutl").exists() else folder / "etcdctl"
-        urls = {member.name: member.peer_url for member in self.cluster.members}
-        words = [
-            str(tool),
-            "snapshot",
-            "restore",
-            str(snapshot),
-            "--name",
-            name,
-            "--data-dir",
-            str(self.data(name)),
-        ]
-        words += ["--initial-cluster", ",".join(f"{other}={url}" for other, url in urls.items())]
-        words += [
-            "--initial-advertise-peer-urls",
-            urls[name],
-            "--initial-cluster-token",
-            f"raw-{time.time()}"[:12],
-        ]
-        subprocess.run(
-            words, check=True, capture_output=True, env=ENVIRONMENT | {"ETCDCTL_API": "3"}
-        )
-
-    def start(self, name: str) -> subprocess.Popen[bytes]:
-        process = self.running[name]
-        words = [word for word in process.arguments if not word.startswith("--data-dir=")]
-        command = [process.executable, *words, f"--data-dir={self.data(name)}"]
-        quiet = subprocess.DEVNULL
-        return subprocess.Popen(command, stdout=quiet, stderr=quiet, stdin=quiet, env=ENVIRONMENT)
-
-
-def raw_round(cluster: LocalCluster, snapshot: Path) -> float:
-    with tempfile.TemporaryDirectory(prefix="etcdpilot-bench-") as folder:
-        took = Raw(cluster, Path(folder)).restore(snapshot)
+    with scratch() as folder:
+        try:
+            took = timed(lambda: restore(folder))
+        finally:
+            for process in started:
+                process.kill()
+                process.wait()
     cluster.start()
     return took
 
 
-def timed(work: Callable[[], object]) -> float:
-    began = time.monotonic()
-    work()
-    return time.monotonic() - began
+def restore_one(cluster: LocalCluster, snapshot: Path, data: Path) -> None:
+    """`data` is named after the member."""
+    etcdutl = Path(cluster.etcdctl).with_name("etcdutl")
+    urls = {member.name: member.peer_url for member in cluster.members}
+    words = [etcdutl if etcdutl.exists() else cluster.etcdctl, "snapshot", "restore", snapshot]
+    words += ["--name", data.name, "--data-dir", data, "--initial-cluster-token", "by-hand"]
+    words += ["--initial-cluster", ",".join(f"{name}={url}" for name, url in urls.items())]
+    run([*words, "--initial-advertise-peer-urls", urls[data.name]])
 
 
-def drop_asides(cluster: LocalCluster) -> None:
-    for path in cluster.directory.glob("members/*/data.aside-*"):
-        shutil.rmtree(path)
-
-
-def lost_quorum(cluster: LocalCluster) -> float:
-    for member in cluster.members[1:]:
-        cluster.kill(member.name)
-        shutil.rmtree(cluster.wanted.member(member.name).paths.data)
-    return timed(lambda: product(cluster, "recover", "quorum", "--yes"))
-
-
-def locally(megabytes: int, rounds: int) -> bool:
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        LocalCluster(timers="default", options=OPTIONS) as cluster,
-    ):
-        fill(cluster, megabytes)
-        snapshot = Path(folder) / "s.db"
-        product(cluster, "backup", "save", str(snapshot))
-        ours, theirs = [], []
-        for _ in range(rounds):
-            theirs.append(raw_round(cluster, snapshot))
-            ours.append(timed(lambda: product(cluster, "restore", str(snapshot), "--yes")))
-            drop_asides(cluster)
-        recovered = lost_quorum(cluster)
-        ratio = statistics.median(ours) / statistics.median(theirs)
-        size = snapshot.stat().st_size / 2**20
-    print(f"a snapshot of {size:.0f} MiB, three members on this machine, median of {rounds}")
-    print(f"  by hand: stop, restore, start, until healthy  {statistics.median(theirs):6.2f} s")
-    print(
-        f"  etcdpilot restore                             {statistics.median(ours):6.2f} s   {ratio:.2f}x (≤ {RATIO})"
+def start(like: Process, data: Path) -> subprocess.Popen[bytes]:
+    words = [word for word in like.arguments if not word.startswith("--data-dir=")]
+    command, quiet = [like.executable, *words, f"--data-dir={data}"], subprocess.DEVNULL
+    return subprocess.Popen(
+        command, stdin=quiet, stdout=quiet, stderr=quiet, env=plain_environment()
     )
-    print(
-        f"  etcdpilot recover quorum, once                {recovered:6.2f} s   (≤ {LOCAL_SECONDS:.0f} s)"
-    )
-    return ratio <= RATIO and recovered <= LOCAL_SECONDS
 
 
-def over_ssh(megabytes: int) -> bool:
-    from lab import Lab
-    from tests.hosts.site import Site
+def over_ssh(report: Report, megabytes: int, rounds: int) -> None:
+    def recover(site: Site) -> None:
+        site.run("recover", "quorum", "--yes-i-mean", "prod", timeout=600)
 
-    with tempfile.TemporaryDirectory() as folder, Lab.up(3, purpose="bench") as lab:
-        site = Site(lab, Path(folder) / "site").init()
+    with Lab.up(3, purpose="bench") as lab:
+        ways = {
+            "ours": lambda: after_lost_quorum(lab, megabytes, recover),
+            "script": lambda: after_lost_quorum(lab, megabytes, recover_by_script),
+        }
+        times = in_turns(rounds, ways)
+    work = "recover quorum over SSH"
+    report.ratio(work, times["ours"], times["script"], "a script", RECOVER_OVER_SSH)
+
+
+def after_lost_quorum(lab: Lab, megabytes: int, recover: Callable[[Site], None]) -> float:
+    lab.clean(3)
+    with scratch() as folder:
+        site = Site(lab, folder).init()
         site.apply()
-        write = "head -c 1000000 /dev/urandom | base64 -w 0 | head -c 1000000"
-        lab.controller(
-            ["/bin/sh", "-c", fill_by_ctl(megabytes, write)], check=True, cwd=site.folder
-        )
+        put = f"head -c 750000 /dev/urandom | base64 -w 0 | {etcdctl(site)} put bulk/$n"
+        lab.controller(["sh", "-ec", f"for n in $(seq {megabytes}); do {put}; done"], timeout=600)
         for host in lab.hosts[1:]:
             host.run("systemctl kill -s KILL etcd; systemctl stop etcd; rm -rf /var/lib/etcd")
-        took = timed(lambda: site.run("recover", "quorum", "--yes-i-mean", "prod"))
-        size = int(site.json_output("status")["members"][0]["db_size"]) / 2**20
-        healthy = site.healthy()
-    print(
-        f"  recover quorum over SSH, {size:.0f} MiB, three hosts   {took:6.2f} s   (≤ {HOSTS_SECONDS:.0f} s)"
-    )
-    return healthy and took <= HOSTS_SECONDS
+        took = timed(lambda: recover(site))
+        keys = lab.controller(["sh", "-c", f"{etcdctl(site)} get bulk/ --prefix --keys-only"])
+    assert len(keys.stdout.split()) == megabytes, "keys were lost"
+    return took
 
 
-def fill_by_ctl(megabytes: int, write: str) -> str:
-    own = f"{sys.executable} -m etcdpilot ctl -- put"
-    return f"set -e; for number in $(seq {megabytes}); do {write} | {own} bulk/$number >/dev/null; done"
+def etcdctl(site: Site) -> str:
+    assert ETCD is not None
+    endpoints = ",".join(f"https://{host.address}:2379" for host in site.lab.hosts)
+    files = {"cacert": "ca.crt", "cert": "client.crt", "key": "client.key"}
+    tls = [f"--{name}={site.state / file}" for name, file in files.items()]
+    return shlex.join([str(ETCD.directory / "etcdctl"), f"--endpoints={endpoints}", *tls])
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--megabytes", type=int, default=150)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--hosts", action="store_true")
-    asked = parser.parse_args()
-    good = locally(asked.megabytes, asked.rounds)
-    if asked.hosts:
-        good = over_ssh(asked.megabytes) and good
-    sys.exit(0 if good else 1)
+# Reads the database from its input. `systemctl start` returns when etcd is ready.
+RESTORE_ON_HOST = """
+set -e
+cat >/var/tmp/db
+. /etc/etcd/etcd.env
+rm -rf /var/lib/etcd
+etcdutl snapshot restore /var/tmp/db --skip-hash-check --data-dir /var/lib/etcd \
+    --name "$ETCD_NAME" --initial-advertise-peer-urls "$ETCD_INITIAL_ADVERTISE_PEER_URLS" \
+    --initial-cluster "$ETCD_INITIAL_CLUSTER" --initial-cluster-token "$ETCD_INITIAL_CLUSTER_TOKEN"
+chown -R etcd: /var/lib/etcd
+systemctl start etcd
+"""
+
+
+def recover_by_script(site: Site) -> None:
+    lab, database = site.lab, site.folder / "db"
+    fetch = lab.ssh_argv(lab.hosts[0], "systemctl stop etcd && cat /var/lib/etcd/member/snap/db")
+    run(["sh", "-c", f"{shlex.join(fetch)} >{database}"], env=lab.environment())
+    commands = [
+        ["sh", "-c", f"{shlex.join(lab.ssh_argv(host, RESTORE_ON_HOST))} <{database}"]
+        for host in lab.hosts
+    ]
+    with ThreadPoolExecutor(3) as threads:
+        list(threads.map(lambda command: run(command, env=lab.environment()), commands))
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())
