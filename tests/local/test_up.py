@@ -299,3 +299,11 @@ def completes_handshake(port: int, pair: tuple[Path, Path] | None) -> bool:
             return b"HTTP" in secure.recv(100)
     except OSError:
         return False
+
+
+def test_a_change_with_a_cached_cluster_file_does_not_import_its_parser(folder: Folder):
+    folder.run("up", "--members", "1")
+    command = folder.begin("apply", "--yes", PYTHONPROFILEIMPORTTIME="1")
+    _, imported = command.communicate()
+    assert command.returncode == 0
+    assert "etcdpilot.workflows.execute" in imported and "pydantic" not in imported

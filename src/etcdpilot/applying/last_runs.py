@@ -92,9 +92,8 @@ async def record_running(names: tuple[str, ...], context: StepContext) -> None:
 async def record_progress(name: str, context: StepContext) -> None:
     member, host = context.wanted.machine(name), await context.hosts.host(name)
     marker = FileSpec(member.paths.marker, 0o644, "", Text(""))
-    found = host_observation(
-        await host.look(question_for(context.wanted, member, (marker,))), member
-    )
+    question = replace(question_for(context.wanted, member, (marker,)), peers=())
+    found = host_observation(await host.look(question), member)
     kept = found.marker.value.last_run if isinstance(found.marker, Known) else None
     before = kept or dict(context.recorded.last_runs).get(name)
     release = context.releases.get(name) or (before.release if before else None)

@@ -11,6 +11,7 @@ from etcdpilot.applying.last_runs import record_next_release
 from etcdpilot.applying.rollback import keep_programs
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.install import hash_in_advance
 from etcdpilot.hosts.interface import Binaries
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.errors import SpecError
@@ -78,7 +79,7 @@ async def fetch_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts)
     names = receivers(wanted, agreed)
     found = await gather_all(*(architecture_of(name, hosts) for name in names))
     for architecture in sorted(set(found)):
-        await provide(wanted.source, str(wanted.version), architecture)
+        hash_in_advance(str(await provide(wanted.source, str(wanted.version), architecture)))
 
 
 def receivers(wanted: ClusterSpec, agreed: Plan) -> tuple[str, ...]:

@@ -11,6 +11,7 @@ import hashlib
 import struct
 import threading
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from etcdpilot.hosts.write import GO_TO, KEEP
@@ -151,6 +152,16 @@ def manifest(directory: str) -> str:
     """In the format of sha256sum. Computed once, even if all hosts need it at the same time."""
     with HASHING:
         return manifest_of(directory)
+
+
+def hash_in_advance(directory: str) -> None:
+    """Compute the manifest on another processor while the first steps run."""
+
+    def compute() -> None:
+        with suppress(OSError):  # the installation tries again, and reports it
+            manifest(directory)
+
+    threading.Thread(target=compute, daemon=True).start()
 
 
 @functools.lru_cache(maxsize=8)

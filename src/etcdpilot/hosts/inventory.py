@@ -17,6 +17,7 @@ PROPERTIES = (
 # configuration_of PID: prints the configuration file of an etcd, in base64.
 CONFIGURATION = r"""
 configuration_of() {
+    grep -qsiE 'config.file' "/proc/$1/cmdline" "/proc/$1/environ" || return 0 # saves four processes
     file=$(tr '\0' '\n' <"/proc/$1/cmdline" | sed -n -E -e 's/^--?config-file=//p' -e '/^--?config-file$/{n;p}' | tail -n 1)
     [ -n "$file" ] || file=$(tr '\0' '\n' <"/proc/$1/environ" | sed -n 's/^ETCD_CONFIG_FILE=//p')
     case $file in '') return 0 ;; /*) ;; *) file=$(readlink "/proc/$1/cwd")/$file ;; esac

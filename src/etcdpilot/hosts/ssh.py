@@ -38,16 +38,18 @@ STOP = r"""
 systemctl -q $1 -- "$2" || [ "$(systemctl show --value -p LoadState -- "$2")" = not-found ]
 """
 
-# $1 the unit. Waits until the old process has ended, not until the new one is ready.
+# $1 the unit. Waits until the old process has ended, not until the new one is ready. While that
+# process exists, systemd is asked only five times a second: each question costs 10 ms of CPU time.
 RESTART = r"""
 before=$(systemctl show --value -p MainPID -- "$1") || exit
 systemctl restart --no-block -- "$1" || exit
 turns=0
 while [ "${before:-0}" != 0 ] && [ "$turns" -lt 5000 ]; do
-    now=$(systemctl show --value -p MainPID -- "$1")
-    [ "$now" != "$before" ] && break
-    sleep 0.02
     turns=$((turns + 1))
+    if [ ! -d "/proc/$before" ] || [ $((turns % 10)) = 0 ]; then
+        [ "$(systemctl show --value -p MainPID -- "$1")" = "$before" ] || break
+    fi
+    sleep 0.02
 done
 exit 0
 """

@@ -84,7 +84,7 @@ WRITE = (
     + r"""
 set -eu
 umask 077
-user=$1 data=$2 unit=$3 folders=$4
+user=$1 data=$2 unit=$3 folders=$4 entered=''
 shift 4
 
 make_folders() {
@@ -116,17 +116,19 @@ drop_leftovers() {
         shift 3
     done
 }
+# Changes to the folder of the file $1, unless the previous file was in it too.
+go_beside() { [ "$entered" = "${1%/*}/" ] || { go_to "${1%/*}" && entered=${1%/*}/; }; }
 # One `sync` for all files, because starting processes takes most of the time.
 make_ready() {
     shift "$folders"
-    left=$#
-    while [ "$left" -gt 0 ]; do
+    words=$#
+    while [ "$words" -gt 0 ]; do
         # Otherwise, the new owner could have led the file to a directory of root before.
-        [ "$1" = root ] || (go_to "${3%/*}" && chown -h -- "$1:" "./${3##*/}")
+        [ "$1" = root ] || { go_beside "$3" && chown -h -- "$1:" "./${3##*/}"; } || exit
         beside=$3
         shift 3
         set -- "$@" "$beside"
-        left=$((left - 3))
+        words=$((words - 3))
     done
     sync -- "$@"
 }
@@ -134,7 +136,7 @@ make_ready() {
 take_place() {
     shift "$folders"
     while [ "$#" -gt 0 ]; do
-        (go_to "${2%/*}" && mv -fT -- "./${3##*/}" "./${2##*/}")
+        go_beside "$2" && mv -fT -- "./${3##*/}" "./${2##*/}" || exit
         shift 3
     done
 }
@@ -158,7 +160,7 @@ make_user "$user"
 make_folders "$folders" "$@"
 drop_leftovers "$@"
 tar -x -p -m --no-same-owner -f - -C / # -m: use the time of this host, to compare it with that of processes
-make_ready "$@"
+(make_ready "$@")
 require_lock
 if [ -n "$unit" ]; then
     # A unit with this name from a package may be running, with its own data.
@@ -173,7 +175,7 @@ if [ -n "$unit" ]; then
         keep_drop_ins
     fi
 fi
-take_place "$@"
+(take_place "$@")
 sync_folders "$folders" "$@"
 [ -z "$unit" ] || systemctl daemon-reload
 """

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.files.reading import read_text
 from etcdpilot.files.writing import write_again
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.events import Event, Planned
 from etcdpilot.model.learners import without_learners
@@ -332,6 +333,8 @@ def replace_text(path: Path, before: str, after: str) -> None:
 
 def forget_replaced(path: Path, text: str, wanted: ClusterSpec) -> None:
     """Remove `retire` from the entries of the cluster file: the replaced members have left."""
+    if not any(member.retire for member in wanted.members):
+        return  # without importing the parser of cluster files, which takes 0.2 s
     from etcdpilot.clusterfile.edit import set_member
 
     cleaned, folder = text, str(path.absolute().parent)

@@ -59,11 +59,11 @@ async def apply(
     Raises StalePlanError, after its event, if the cluster is not as the next step expects.
     """
     recorded = record_identity(context)
+    await prepare(context, agreed)  # its work in the background goes on during the imports
     from etcdpilot.applying.engine import carry_out
     from etcdpilot.applying.executor import StepExecutor
     from etcdpilot.model.events import Done, PlanBecameStale
 
-    await prepare(context, agreed)
     note_newcomers(context.wanted, context.state)
     executor = StepExecutor(
         context.wanted,

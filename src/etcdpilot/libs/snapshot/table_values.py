@@ -3,8 +3,9 @@ was applied."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
+
+from etcdpilot.libs.values import dataclass
 
 
 class AlarmKind(Enum):

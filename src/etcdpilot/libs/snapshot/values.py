@@ -7,10 +7,12 @@ written last, so a snapshot without one is incomplete and not a backup."""
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from datetime import UTC, datetime, timedelta
 from enum import Enum
 from typing import Any
+
+from etcdpilot.libs.values import dataclass
 
 MANIFEST_FORMAT = 1
 
