@@ -7,13 +7,15 @@ from collections.abc import Callable, Iterator, Sequence
 from etcdpilot.features.lint import cluster_rules, option_rules, source_rules, tls_rules
 from etcdpilot.features.lint.certificate_rules import certificate_findings
 from etcdpilot.features.lint.client_rules import client_findings
+from etcdpilot.features.lint.fragments import file_kinds
 from etcdpilot.features.lint.pod_rules import pod_findings
 from etcdpilot.features.lint.releases import Releases
 from etcdpilot.features.lint.settings import EtcdStart
 from etcdpilot.features.lint.shell_rules import shell_findings
 from etcdpilot.features.lint.starts import Texts, read
-from etcdpilot.features.lint.texts import Document, LintFinding, corrected
+from etcdpilot.features.lint.texts import Document, LintFinding, compatible, corrected
 from etcdpilot.features.lint.unit_rules import unit_findings
+from etcdpilot.features.lint.verifying import require_only_corrected
 from etcdpilot.model.findings import Severity
 
 Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
@@ -67,6 +69,7 @@ def first_of_its_kind(finding: LintFinding, ordered: list[LintFinding]) -> LintF
 
 def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
     yield from unit_findings(texts)
+    yield from source_rules.marked_first_lines(texts)
     for start in texts.starts:
         wanted = (start.release,) if start.release and len(releases) > 1 else releases
         yield from option_rules.unknown_options(start, wanted)
@@ -88,12 +91,14 @@ def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
 
 
 def correct(documents: Sequence[Document], releases: Releases) -> list[Document]:
-    """The texts with all corrections. A correction can show the next mistake, so it is repeated."""
-    current = list(documents)
+    """The texts with all corrections. A correction can show the next mistake, so it is repeated.
+    Raises UnsafeCorrection if something else would change."""
+    current, kinds = list(documents), file_kinds(documents)
     for _ in range(10):
-        found = check(current, releases)
-        changed = [corrected(each, found) for each in current]
+        made = compatible(check(current, releases))
+        changed = [corrected(each, made) for each in current]
         if changed == current:
             break
+        require_only_corrected(read(current, kinds), read(changed, kinds), made)
         current = changed
     return current

@@ -21,6 +21,7 @@ OLD_FLAGS = {
     "--endpoint": "--endpoints",
     "--peers": "--endpoints",
     "--username": "--user",
+    "-u": "--user",
     "--timeout": "--dial-timeout",
     "--total-timeout": "--command-timeout",
     "--recursive": "--prefix",
@@ -87,7 +88,7 @@ def old_api(command: ShellCommand, verb: Word | None) -> Iterator[LintFinding]:
         name = word.text.partition("=")[0]
         if name in OLD_FLAGS:
             old.append(name)
-            place = command.fragment.place(word.start, word.start + len(name))
+            place = command.fragment.place(word.start, word.end).part(name)
             edits.append(Edit(place, OLD_FLAGS[name]))
     if verb and verb.text in OLD_COMMANDS:
         new = OLD_COMMANDS[verb.text]

@@ -38,12 +38,16 @@ def lint(output: str, files: tuple[str, ...], release: str | None, fix: bool, ye
     """
     from etcdpilot.features.lint.checking import check, correct
     from etcdpilot.features.lint.reading import read_documents
+    from etcdpilot.features.lint.verifying import UnsafeCorrection
 
     releases = wanted_releases(release)
     documents = read_documents(files)
     with at_most(PATIENCE):
         found = check(documents, releases)
-        pairs = list(zip(documents, correct(documents, releases), strict=True))
+        try:
+            pairs, unsafe = list(zip(documents, correct(documents, releases), strict=True)), None
+        except UnsafeCorrection as error:
+            pairs, unsafe = [], error
     changed = [(old, new) for old, new in pairs if old != new]
     if output == "json":
         from etcdpilot.console.documents import dump
@@ -51,6 +55,8 @@ def lint(output: str, files: tuple[str, ...], release: str | None, fix: bool, ye
         click.echo(dump(as_document(found, changed)))
     else:
         click.echo(as_text(found, changed, fix=fix))
+    if fix and unsafe:
+        raise unsafe
     if fix and changed:
         write(changed, yes=yes)
     if found:
@@ -96,13 +102,15 @@ def wanted_releases(text: str | None) -> Releases:
 
 def write(changed: list[tuple[Document, Document]], *, yes: bool) -> None:
     from etcdpilot.console.dialog import confirm
-    from etcdpilot.features.lint.reading import write_document
+    from etcdpilot.features.lint.reading import require_unchanged, write_document
 
     files = [(old, new) for old, new in changed if old.name != "-"]
     if not files:
         raise SpecError("Standard input cannot be corrected.", remedy="Pass a file.")
     if not yes:
         confirm(f"Write these changes to {', '.join(clean(new.name) for _, new in files)}?")
+    for old, _ in files:
+        require_unchanged(old)
     for _, new in files:
         write_document(new)
         click.echo(f"Corrected {clean(new.name)}.", err=True)

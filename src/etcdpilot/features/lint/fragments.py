@@ -6,7 +6,7 @@ Markdown has them in blocks, and scripts in texts between `<<EOF` and `EOF`.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum
 
@@ -62,8 +62,19 @@ LOOSE = re.compile(
 EDITED = re.compile(r"(?:vim?|nano|cat|tee|#)[ \t]+(/[^\s]+)[ \t]*$")
 
 
-def fragments(document: Document) -> tuple[Fragment, ...]:
-    """All parts that can be checked, in the order of the text."""
+def file_kinds(documents: Iterable[Document]) -> dict[str, Kind]:
+    """By name, for documents that are one thing as a whole."""
+    return {
+        document.name: each.kind
+        for document in documents
+        for each in fragments(document)
+        if not each.is_example and (each.start, each.end) == (0, len(document.text))
+    }
+
+
+def fragments(document: Document, kind: Kind | None = None) -> tuple[Fragment, ...]:
+    """All parts that can be checked, in the order of the text. `kind`: what it was before a
+    correction, which may have removed all that it was recognised by."""
     text = document.text
     blocks = list(FENCE.finditer(text))
     if document.name.endswith((".md", ".markdown")) or blocks:
@@ -74,7 +85,7 @@ def fragments(document: Document) -> tuple[Fragment, ...]:
         for loose in LOOSE.finditer(outside):
             found += _block(document, loose.start(), loose.end())
     else:
-        kind = _kind(text, document.name)
+        kind = kind or _kind(text, document.name)
         if kind is Kind.SHELL:
             found = list(_script(document, text, 0, len(text), is_example=False))
         else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -22,6 +23,7 @@ NAMES_IN_SECTIONS = {
     "allowed-hostname": "client-cert-allowed-hostname",
 }
 MAPS = ("socket-options", "discovery-config")  # of other options
+COMMA = re.compile(" *, *")
 
 
 class BrokenYamlError(Exception):
@@ -37,6 +39,7 @@ class BrokenYamlError(Exception):
 def parse(fragment: Fragment) -> list[Node]:
     """The trees of all documents in it, also of JSON. BrokenYamlError if it is neither."""
     text = fragment.text[fragment.start : fragment.end].replace("\t", " ")
+    text = re.sub("^\ufeff", "\n", text)  # libyaml does not count it in its offsets
     try:
         require_small(text)
         return [tree for tree in yaml.compose_all(text, Loader=LOADER) if tree]
@@ -56,6 +59,17 @@ def place_of(fragment: Fragment, node: Node) -> Place:
     start = fragment.start + node.start_mark.index
     end = fragment.start + node.end_mark.index
     return fragment.place(start, start + len(fragment.text[start:end].rstrip()))
+
+
+def with_separator(item: Place) -> Place:
+    """What goes with an entry of a map or a list: its lines, or in brackets one of its commas."""
+    text = item.document.text
+    if after := COMMA.match(text, item.end):
+        return Place(item.document, item.start, after.end()).with_its_lines
+    before = text[: item.start].rstrip(" ")
+    if before.endswith(","):
+        return Place(item.document, len(before) - 1, item.end)
+    return item.with_its_lines
 
 
 def items(node: Node | None) -> Iterator[tuple[str, Node, Node]]:
@@ -101,7 +115,7 @@ def config_settings(fragment: Fragment, node: Node | None, section: str = "") ->
             key,
             place,
             place_of(fragment, value),
-            place.whole_lines,
+            with_separator(place),
             section,
             quoted,
         )
@@ -112,7 +126,7 @@ class Container:
     """A container of a pod that runs etcd."""
 
     words: tuple[Word, ...]
-    variables: tuple[tuple[str, str, Place], ...]
+    variables: tuple[Node, ...]  # the items of `env` that have a name and a value
     image: str
     node: Node
 
@@ -126,9 +140,9 @@ def containers(fragment: Fragment, node: Node | None) -> Iterator[Container]:
             if not words or words[0].text.rpartition("/")[2] != "etcd":
                 continue
             variables = tuple(
-                (scalar(child(each, "name")), scalar(value), place_of(fragment, value))
+                each
                 for each in elements(child(container, "env"))
-                if (value := child(each, "value")) is not None
+                if scalar(child(each, "name")) and child(each, "value") is not None
             )
             yield Container(words, variables, scalar(child(container, "image")), container)
 

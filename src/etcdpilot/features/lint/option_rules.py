@@ -148,7 +148,14 @@ def _as_gates(known: list[Setting], release: Version) -> tuple[Edit, ...]:
     together = translated({each.option: each.value or "true" for each in gates}, release)
     separator = ": " if gates[0].source is Source.CONFIG else "="
     text = f"{spelled(gates[0], 'feature-gates')}{separator}{together['feature-gates']}"
-    return (Edit(gates[0].place, text), *(each.removal for each in gates[1:]))
+    first = gates[0]
+    place = first.place if first.source is Source.CONFIG else _without_quotes(first.place)
+    return (Edit(place, text), *(each.removal for each in gates[1:]))
+
+
+def _without_quotes(place: Place) -> Place:
+    text = place.text
+    return place.part(text[1:-1]) if text[0] == text[-1] and text[0] in "\"'" else place
 
 
 def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
@@ -245,10 +252,9 @@ def stray_words(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         earlier = [each for each in flags if each.place.end <= place.start]
         before = earlier[-1] if earlier else None
         if before and place.text in GO_BOOLEANS and _is_next(before.place, place):
-            gap = Place(place.document, before.place.end, place.start)
             what = f"has its value {place.text} as a separate word"
             remedy = f"Write {before.written}={place.text}."
-            edits = (Edit(gap, "="),)
+            edits = (Edit(before.place.until(place), f"{before.written}={place.text}"),)
             yield LintFinding(
                 "LINT-002", Severity.ERROR, place, before.written, what, why, remedy, edits=edits
             )
@@ -275,6 +281,4 @@ def spelled(setting: Setting, name: str) -> str:
 
 
 def renamed(setting: Setting, name: str) -> Edit:
-    place = setting.place
-    end = place.start + len(setting.written)
-    return Edit(Place(place.document, place.start, end), spelled(setting, name))
+    return Edit(setting.place.part(setting.name), spelled(setting, name))

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from etcdpilot.features.lint.saved import saved_like, text_of
 from etcdpilot.features.lint.texts import Document
 from etcdpilot.files.writing import write_again
 from etcdpilot.model.errors import SpecError
@@ -17,31 +19,40 @@ LARGEST = 10 * 2**20
 
 def read_documents(names: Sequence[str]) -> list[Document]:
     """All texts; SpecError for a file that cannot be read."""
-    documents = [Document(name, _text(name)) for name in dict.fromkeys(names)]
-    given = {Path(name).absolute() for name in names}
+    by_file: dict[str, str] = {}  # each file once, however it is spelled
+    for name in names:
+        by_file.setdefault(os.path.realpath(name), name)
+    documents = [_document(name) for name in by_file.values()]
+    given = set(by_file)
     for path in [path for document in documents for path in _environment_files(document)]:
-        if path.absolute() in given or not path.is_file():
+        if os.path.realpath(path) in given or not path.is_file():
             continue  # a device or a pipe might never end
-        given.add(path.absolute())
+        given.add(os.path.realpath(path))
         try:
-            documents.append(Document(str(path), _text(str(path))))
+            documents.append(_document(str(path)))
         except SpecError:
             continue  # it may be readable for root only, or not exist yet
     return documents
 
 
-def _text(name: str) -> str:
+def _document(name: str) -> Document:
+    saved = _bytes(name)
+    try:
+        return Document(name, text_of(saved), saved)
+    except UnicodeDecodeError:
+        raise SpecError(f"{name} is not a text in UTF-8.") from None
+
+
+def _bytes(name: str) -> bytes:
     try:
         if name == "-":
-            return sys.stdin.read()
+            return sys.stdin.buffer.read()
         path = Path(name)
         if not path.is_file() and not path.is_fifo():
             raise SpecError(f"{name} is not a file.")
         if path.stat().st_size > LARGEST:
             raise SpecError(f"{name} is too large.", why="Texts may have up to 10 MiB.")
-        return path.read_text("utf-8")
-    except UnicodeDecodeError:
-        raise SpecError(f"{name} is not a text in UTF-8.") from None
+        return path.read_bytes()
     except OSError as error:
         raise SpecError(f"{name} cannot be read.", why=f"{error.strerror}.") from None
 
@@ -56,9 +67,15 @@ def _environment_files(unit: Document) -> Iterator[Path]:
         yield Path(name) if is_installed else Path(unit.name).parent / Path(name).name
 
 
+def require_unchanged(document: Document) -> None:
+    """SpecError unless the file is still as it was read: an editor may have saved it meanwhile."""
+    if not Path(document.name).is_file() or _bytes(document.name) != document.saved:
+        raise SpecError(
+            f"{document.name} has changed since it was read, or is not a regular file. Nothing was written.",
+            remedy="Run the same command again, with the path of a file.",
+        )
+
+
 def write_document(document: Document) -> None:
-    """Replaces the file, and keeps its mode, its owner and its kind of line ends."""
-    path, text = Path(document.name).resolve(), document.text
-    if b"\r\n" in path.read_bytes():
-        text = text.replace("\n", "\r\n")
-    write_again(path, text.encode())
+    """Replaces the file, and keeps its mode, its owner, its byte-order mark and its line ends."""
+    write_again(Path(document.name).resolve(), saved_like(document.saved, document.text))

@@ -9,7 +9,7 @@ from enum import Enum
 
 from etcdpilot.features.lint.fragments import Fragment
 from etcdpilot.features.lint.shell import Word
-from etcdpilot.features.lint.texts import Edit, Place
+from etcdpilot.features.lint.texts import Edit, Place, Statement
 from etcdpilot.model.etcd_option_table import OptionKind
 from etcdpilot.model.etcd_options import option
 from etcdpilot.model.versions import Version
@@ -42,13 +42,19 @@ class Setting:
     whole: Place
     section: str = ""  # of a configuration file, such as client-transport-security
     is_text: bool = True  # in a configuration file: in quotes, or not a number and not a boolean
+    statement: Statement | None = None  # of which a variable is a part
 
     def with_value(self, value: str) -> Edit:
         return Edit(self.value_place, value)
 
     @property
     def removal(self) -> Edit:
-        return Edit(self.whole, "")
+        return Edit(self.whole, "", self.place, self.statement)
+
+    @property
+    def name(self) -> str:
+        """As it is written, without `export`."""
+        return self.written.split()[-1] if self.written.strip() else ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import re
+from codecs import BOM_UTF8
 from collections.abc import Iterator
 
+from etcdpilot.features.lint.fragments import Kind
 from etcdpilot.features.lint.releases import Releases, failing, named
 from etcdpilot.features.lint.settings import EtcdStart, Setting, Source
+from etcdpilot.features.lint.starts import Texts
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
+from etcdpilot.features.lint.units import variables_in
 from etcdpilot.model.findings import Severity
 
 SECURITY = ("cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "auto-tls")
@@ -18,6 +23,8 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     for setting in start.settings:
         other = flags.get(setting.option)
         if setting.source is Source.VARIABLE and other:
+            is_passed_on = re.search(rf"\$[{{(]?{re.escape(setting.name)}\b", other.place.text)
+            keep, going = ("variable", other) if is_passed_on else ("flag", setting)
             yield LintFinding(
                 "LINT-003",
                 Severity.ERROR,
@@ -25,8 +32,8 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 setting.written,
                 f"is also set by the flag {other.written}{_where(setting, other)}",
                 "etcd does not start if an option is set in both places, even with the same value.",
-                f"Keep the flag, and remove {setting.written}.",
-                edits=(setting.removal,),
+                f"Keep the {keep}, and remove {going.written}.",
+                edits=(going.removal,),
             )
         elif setting.source is Source.FLAG and other is not setting and other:
             yield LintFinding(
@@ -101,7 +108,7 @@ def _moved(start: EtcdStart, setting: Setting, section: str, name: str) -> tuple
     first = next(each for each in start.settings if _is_misplaced(each, section))
     if first is not setting:
         return ()  # moved as soon as the section exists
-    return (Edit(setting.whole, f"{section}:\n  {name}: {value}\n"),)
+    return (Edit(setting.whole, f"{section}:\n  {name}: {value}\n", setting.place),)
 
 
 def _is_misplaced(setting: Setting, section: str) -> bool:
@@ -146,3 +153,20 @@ def exported_lines(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
                 f"Write {name}=… without export.",
                 edits=(Edit(word, name),),
             )
+
+
+def marked_first_lines(texts: Texts) -> Iterator[LintFinding]:
+    """Not corrected: the option would take effect, and it may be the data directory."""
+    for fragment in texts.fragments:
+        if fragment.kind is Kind.ENVIRONMENT and fragment.document.saved.startswith(BOM_UTF8):
+            first = next(variables_in(fragment), None)
+            if first is not None and first.place.line == 1:
+                yield LintFinding(
+                    "LINT-003",
+                    Severity.ERROR,
+                    first.place,
+                    first.name,
+                    "has a byte-order mark before it",
+                    "systemd ignores such a line in an environment file.",
+                    "Check that the value is right for this member, and save the file as UTF-8 without the mark.",
+                )

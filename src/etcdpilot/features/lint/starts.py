@@ -3,22 +3,30 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+
+from yaml import MappingNode, Node
 
 from etcdpilot.features.lint.fragments import Fragment, Kind, fragments
 from etcdpilot.features.lint.manifests import (
     BrokenYamlError,
+    child,
     config_settings,
     containers,
+    items,
     parse,
+    place_of,
+    scalar,
+    with_separator,
 )
-from etcdpilot.features.lint.settings import EtcdStart, Setting, flags_in
+from etcdpilot.features.lint.settings import EtcdStart, Setting, Source, flags_in
 from etcdpilot.features.lint.shell import Command, Scanner, Word
-from etcdpilot.features.lint.texts import Document
+from etcdpilot.features.lint.texts import Document, Statement
 from etcdpilot.features.lint.units import (
     Unit,
     assignment,
+    assignments,
     command_words,
     read_unit,
     variable_setting,
@@ -58,10 +66,15 @@ class Texts:
     broken: list[BrokenYamlError] = field(default_factory=list)
 
 
-def read(documents: Sequence[Document]) -> Texts:
-    """Read all documents together: a unit and its environment file make one start."""
+def read(documents: Sequence[Document], kinds: Mapping[str, Kind] | None = None) -> Texts:
+    """Read all documents together: a unit and its environment file make one start. `kinds`: what
+    documents are known to be, by their names."""
     found = Texts(tuple(documents))
-    found.fragments = tuple(each for document in documents for each in fragments(document))
+    found.fragments = tuple(
+        each
+        for document in documents
+        for each in fragments(document, (kinds or {}).get(document.name))
+    )
     for fragment in found.fragments:
         match fragment.kind:
             case Kind.UNIT:
@@ -91,8 +104,13 @@ def unit_starts(unit: Unit, others: Sequence[Fragment]) -> Iterator[EtcdStart]:
         is_complete = is_complete and file is not None
         if file:
             settings += variables_in(file)
+    own: list[Setting] = []
     for entry in unit.all("Environment"):
-        settings += [assignment(unit.fragment, word) for word in command_words(entry)]
+        if not entry.value:
+            own.clear()
+        words = command_words(entry)
+        own += assignments(unit.fragment, words, Statement(entry.place.whole_lines, len(words)))
+    settings += own
     for entry in unit.all("ExecStart"):
         words = unwrapped(without_shell(unit.fragment, command_words(entry)))
         if not starts_member(words):
@@ -125,13 +143,29 @@ def pod_starts(fragment: Fragment, broken: list[BrokenYamlError]) -> Iterator[Et
         broken.append(error)
         return
     for container in found:
-        settings = [
-            variable_setting(name, value, name, place, place, place.whole_lines)
-            for name, value, place in container.variables
-        ]
+        settings = [pod_variable(fragment, each) for each in container.variables]
         start = start_of(fragment, container.words, settings, is_complete=True, is_service=True)
+        start = replace(start, settings=tuple(map(as_list_item, start.settings)))
         release = RELEASE.search(container.image)
         yield replace(start, last_word=None, release=Version.parse(release[1]) if release else None)
+
+
+def pod_variable(fragment: Fragment, node: Node) -> Setting:
+    """From an item of `env`."""
+    name, value = child(node, "name"), child(node, "value")
+    assert name is not None and value is not None
+    parts = [place_of(fragment, part) for _, key, each in items(node) for part in (key, each)]
+    is_flow = isinstance(node, MappingNode) and node.flow_style
+    place = place_of(fragment, node) if is_flow else parts[0].until(parts[-1])
+    value_place = place_of(fragment, value).part(scalar(value))
+    whole = with_separator(place)
+    return variable_setting(scalar(name), scalar(value), scalar(name), value_place, place, whole)
+
+
+def as_list_item(setting: Setting) -> Setting:
+    if setting.source is not Source.FLAG:
+        return setting
+    return replace(setting, whole=with_separator(setting.place))
 
 
 def file_starts(fragment: Fragment, broken: list[BrokenYamlError]) -> Iterator[EtcdStart]:
@@ -203,11 +237,23 @@ def shell_commands(fragment: Fragment) -> Iterator[ShellCommand]:
     for command in Scanner(fragment.text, fragment.start, fragment.end).commands():
         words = unwrapped(command.words[len(command.assignments) :])
         if words and words[0].text == "export":
-            for word in words[1:]:
+            found = assignments(fragment, words[1:], export_statement(fragment, words))
+            for word, setting in zip(words[1:], found, strict=True):
                 if "=" in word.text:
-                    exported[word.text.partition("=")[0]] = assignment(fragment, word)
+                    exported[setting.written] = setting
         elif words:
             yield ShellCommand(fragment, command, words, tuple(exported.values()))
+
+
+def export_statement(fragment: Fragment, words: Sequence[Word]) -> Statement:
+    """`:` stays in its place beside `&&`, and at the start of a block, which cannot be empty."""
+    place = fragment.place(words[0].start, words[-1].end)
+    before = fragment.text[max(fragment.start, place.start - 200) : place.start].rstrip()
+    if place.with_its_lines == place or before.endswith(
+        ("then", "do", "else", "{", "&&", "||", "\\")
+    ):
+        return Statement(place, len(words) - 1, ":")
+    return Statement(place.with_its_lines, len(words) - 1)
 
 
 def unwrapped(words: Sequence[Word]) -> tuple[Word, ...]:

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from etcdpilot.model.findings import Severity
 
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """A file that was given: its path, and what is in it."""
+    """A file that was given: its path, and its text. `saved`: its bytes when it was read."""
 
     name: str
     text: str = field(repr=False)
+    saved: bytes = field(default=b"", repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +38,34 @@ class Place:
     def until(self, other: Place) -> Place:
         return Place(self.document, self.start, other.end)
 
+    def contains(self, other: Place) -> bool:
+        return (
+            self.start <= other.start and other.end <= self.end and self.document == other.document
+        )
+
+    def touches(self, other: Place) -> bool:
+        """Whether they have a character in common, or one is an empty place in the other."""
+        overlap = self.start < other.end and other.start < self.end
+        return (
+            (overlap and self.document == other.document)
+            or self.contains(other)
+            or other.contains(self)
+        )
+
+    def part(self, text: str) -> Place:
+        """Where `text` is first found in it, for example behind a quote. All of it otherwise."""
+        start = self.document.text.find(text, self.start, self.end)
+        return Place(self.document, start, start + len(text)) if start >= 0 else self
+
+    @property
+    def with_its_lines(self) -> Place:
+        """Its lines if it is alone in them, apart from a comment or the dash of a list. Otherwise
+        itself."""
+        lines, text = self.whole_lines, self.document.text
+        before, after = text[lines.start : self.start], text[self.end : lines.end]
+        is_alone = before.strip() in ("", "-") and after.strip()[:1] in ("", "#")
+        return lines if is_alone else self
+
     @property
     def whole_lines(self) -> Place:
         """All lines that it touches, with the line break at the end."""
@@ -46,11 +76,25 @@ class Place:
 
 
 @dataclass(frozen=True, slots=True)
+class Statement:
+    """`Environment=` or `export` with its assignments. Without any, both mean something else."""
+
+    whole: Place
+    assignments: int
+    instead: str = ""  # where a shell needs a command
+
+
+@dataclass(frozen=True, slots=True)
 class Edit:
-    """Replaces the text at a place. A place without a length is where text is inserted."""
+    """Replaces the text at a place. A place without a length is where text is inserted.
+
+    `removes`: the place of the setting that goes with it. `statement` goes with its last one.
+    """
 
     place: Place
     text: str
+    removes: Place | None = None
+    statement: Statement | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,18 +113,34 @@ class LintFinding:
     edits: tuple[Edit, ...] = ()
 
 
-def corrected(document: Document, findings: Iterable[LintFinding]) -> Document:
-    """The document with the corrections of these findings. Of two that touch the same text, one is
-    made: what has to go need not be corrected before."""
-    chosen: list[Edit] = []
+def compatible(findings: Iterable[LintFinding]) -> list[LintFinding]:
+    """Those whose corrections can be made together. Of two that touch the same text, one is made:
+    what has to go need not be corrected before."""
+    chosen: list[LintFinding] = []
+    edits: list[Edit] = []
     for finding in sorted(findings, key=lambda finding: not _deletes(finding)):
-        edits = [edit for edit in finding.edits if edit.place.document == document]
-        if not any(_touch(edit, other) for edit in edits for other in chosen):
-            chosen += edits
+        if finding.edits and not any(
+            _touch(one, other) for one in finding.edits for other in edits
+        ):
+            chosen.append(finding)
+            edits += finding.edits
+    return chosen
+
+
+def corrected(document: Document, findings: Iterable[LintFinding]) -> Document:
+    """The document with the corrections of these findings, which must be `compatible`."""
+    edits = [edit for each in findings for edit in each.edits if edit.place.document == document]
+    for statement, count in Counter(edit.statement for edit in edits).items():
+        if statement is not None and count == statement.assignments:
+            edits = [edit for edit in edits if not statement.whole.contains(edit.place)]
+            edits.append(Edit(statement.whole, statement.instead))
     text = document.text
-    for edit in sorted(chosen, key=lambda edit: (edit.place.start, edit.place.end), reverse=True):
-        text = text[: edit.place.start] + edit.text + text[edit.place.end :]
-    return Document(document.name, text)
+    for edit in sorted(edits, key=lambda edit: (edit.place.start, edit.place.end), reverse=True):
+        before, new = text[: edit.place.start], edit.text
+        if edit.place.start == len(document.text) and new.endswith("\n") and before[-1:] != "\n":
+            new = f"\n{new}"  # a new line after a last one without a line end
+        text = before + new + text[edit.place.end :]
+    return replace(document, text=text)
 
 
 def _deletes(finding: LintFinding) -> bool:
@@ -89,6 +149,6 @@ def _deletes(finding: LintFinding) -> bool:
 
 def _touch(one: Edit, other: Edit) -> bool:
     """Whether both change the same text. Two insertions at one place count as well."""
-    if one.place.start == other.place.start:
-        return True
-    return one.place.start < other.place.end and other.place.start < one.place.end
+    first, second = one.place, other.place
+    overlap = first.start == second.start or (first.start < second.end and second.start < first.end)
+    return overlap and first.document == second.document

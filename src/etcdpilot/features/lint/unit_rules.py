@@ -47,12 +47,16 @@ def broken_lines(unit: Unit) -> Iterator[LintFinding]:
     for place in unit.joined:
         text = place.document.text
         next_line = text[text.find("\n", place.start) + 1 :].partition("\n")[0].strip()
-        if "\\" in place.text:
+        if place.text.lstrip().startswith("\\"):
             what = f"ends with a backslash, which makes {next_line} a part of this command"
             why = (
                 f"etcd stops with: '{next_line}' is not a valid flag. systemd ignores this setting."
             )
             remedy = "Remove the backslash."
+        elif "#" in place.text:
+            what = "has a comment after the backslash"
+            why = "systemd then passes the comment to etcd, and does not join the next line."
+            remedy = "Remove the comment, or give it a line of its own."
         else:
             what = "has spaces after the backslash"
             why = "systemd then does not join the next line, and etcd starts without its options."

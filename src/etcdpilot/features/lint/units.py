@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
 
 from etcdpilot.features.lint.fragments import Fragment
 from etcdpilot.features.lint.settings import Setting, Source, known
 from etcdpilot.features.lint.shell import Scanner, Word
-from etcdpilot.features.lint.texts import Place
+from etcdpilot.features.lint.texts import Place, Statement
 
 ASSIGNMENT = re.compile(r"[A-Z][A-Za-z0-9]+[ \t]*=|\[\w+\]")
+COMMENT = re.compile(r"(?<=[ \t]\\)[ \t]+#.*")  # behind a backslash that was to continue the line
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +83,9 @@ def _value_end(
     while line_end < fragment.end:
         next_end = _line_end(text, line_end + 1, fragment.end)
         following = text[line_end + 1 : next_end]
-        stripped = text[:line_end].rstrip(" \t")
+        line_start = text.rfind("\n", 0, line_end) + 1
+        comment = COMMENT.search(text, line_start, line_end) if cut is not None else None
+        stripped = text[: comment.start() if comment else line_end].rstrip(" \t")
         if stripped.endswith("\\"):
             if ASSIGNMENT.match(following.strip()):
                 start = len(stripped[:-1].rstrip(" \t"))
@@ -108,7 +111,8 @@ def command_words(entry: Entry) -> tuple[Word, ...]:
     text = entry.text
     start, end = entry.value_place.start, entry.value_place.end
     # a line that lacks its backslash belongs to the command as well
-    part = re.sub(r"\\[ \t]+(?=\n|$)", lambda found: " " * len(found[0]), text[start:end])
+    part = COMMENT.sub(lambda found: " " * len(found[0]), text[start:end])
+    part = re.sub(r"\\[ \t]+(?=\n|$)", lambda found: " " * len(found[0]), part)
     part = re.sub(r"(?<!\\)\n", " ", part)
     scanner = Scanner(text[:start] + part + text[end:], start, end, systemd=True)
     return tuple(word for command in scanner.commands() for word in command.words)
@@ -143,6 +147,20 @@ def assignment(fragment: Fragment, word: Word) -> Setting:
     """`NAME=value` as one word, before a command or after `Environment=`."""
     name, _, value = word.text.partition("=")
     place = fragment.place(word.start, word.end)
-    start = fragment.text.find(value, word.start + len(name), word.end) if value else word.end
-    value_place = fragment.place(max(start, word.start), max(start, word.start) + len(value))
-    return variable_setting(name, value, name, value_place, place, place)
+    behind_name = fragment.place(place.part("=").end, word.end)
+    return variable_setting(name, value, name, behind_name.part(value), place, place)
+
+
+def assignments(
+    fragment: Fragment, words: Sequence[Word], statement: Statement
+) -> Iterator[Setting]:
+    """The words after `Environment=` or `export`."""
+    for at, word in enumerate(words):
+        start, end = word.start, word.end
+        if at + 1 < len(words):
+            end = words[at + 1].start
+        elif at:
+            start = words[at - 1].end
+        yield replace(
+            assignment(fragment, word), whole=fragment.place(start, end), statement=statement
+        )
