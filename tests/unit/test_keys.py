@@ -18,7 +18,6 @@ from etcdpilot.features.keys.changing import KeyImport
 from etcdpilot.features.keys.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.answers import Header, RangeResult
-from etcdpilot.model.errors import SpecError
 
 
 @pytest.mark.parametrize(
@@ -76,10 +75,6 @@ async def test_an_import_does_not_count_lost_leases_of_keys_that_it_leaves_uncha
     assert (done.written, done.same, done.leaseless) == (1, 1, 1)
 
 
-async def test_the_command_that_continues_an_import_still_grants_leases() -> None:
-    async def lines() -> AsyncIterator[Line]:
-        yield Head(b"/", 5, 2)
-
+def test_the_command_that_continues_an_import_still_grants_leases() -> None:
     client: Any = None
-    with pytest.raises(SpecError, match="import with --only-missing --leases"):
-        await KeyImport(client, only_missing=True, with_leases=True).run(lines())
+    assert KeyImport(client, only_missing=True, with_leases=True).again == "--only-missing --leases"

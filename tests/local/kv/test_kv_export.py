@@ -41,12 +41,11 @@ def pairs(count: int, largest: int = 60) -> list[Pair]:
     return [Pair(key, value) for key, value in sorted(made.items())]
 
 
-async def lines(given: list[Pair], *, end: bool = True) -> AsyncIterator[Line]:
+async def lines(given: list[Pair]) -> AsyncIterator[Line]:
     yield Head(b"/e/", 1, len(given))
     for pair in given:
         yield pair
-    if end:
-        yield End(len(given))
+    yield End(len(given))
 
 
 def imported(cluster: LocalCluster, given: list[Pair], **how: Any) -> Imported:
@@ -175,14 +174,35 @@ def test_a_large_import_is_sent_in_requests_that_etcd_accepts(new_etcd_cluster: 
 def test_an_export_that_was_cut_short_is_called_that(
     etcd_cluster: LocalCluster, tmp_path: Path
 ) -> None:
-    with pytest.raises(SpecError, match="is incomplete"):
-        call_with_client(
-            etcd_cluster, lambda client: KeyImport(client).run(lines(pairs(10), end=False))
-        )
     kv(etcd_cluster, "put", "/e/x", "1")
-    file = tmp_path / "cut"
-    file.write_bytes(kv(etcd_cluster, "export", "/e/")[:-30])
+    file, whole = tmp_path / "cut", kv(etcd_cluster, "export", "/e/")
+    file.write_bytes(whole[:-30])
     assert b"is not a line" in run(etcd_cluster, "kv", "import", str(file), code=2).stderr
+    without_end = b"".join(whole.splitlines(keepends=True)[:-1])
+    for text in (without_end, without_end + whole, whole + without_end):
+        file.write_bytes(text)
+        assert b"is incomplete" in run(etcd_cluster, "kv", "import", str(file), code=2).stderr
+    file.write_bytes(without_end)
+    assert b"is incomplete" in run(etcd_cluster, "kv", "diff", "/e/", str(file), code=2).stderr
+    delete_all_keys(etcd_cluster)
+
+
+def test_joined_exports_are_all_imported_and_never_compared_in_part(etcd_cluster, tmp_path):
+    delete_all_keys(etcd_cluster)
+    joined = b""
+    for key, value in (("/e/two/b", "old"), ("/e/one/a", "1"), ("/e/two/b", "2")):
+        kv(etcd_cluster, "put", key, value)
+        joined += kv(etcd_cluster, "export", key[:-1])
+    delete_all_keys(etcd_cluster)
+    file = tmp_path / "joined"
+    file.write_bytes(joined + b"1 key exported\n")
+    assert b":10 is not a line" in run(etcd_cluster, "kv", "import", str(file), code=2).stderr
+    assert stored(etcd_cluster) == []
+    file.write_bytes(joined)
+    kv(etcd_cluster, "import", str(file))
+    assert stored(etcd_cluster) == [(b"/e/one/a", b"1"), (b"/e/two/b", b"2")]
+    refused = run(etcd_cluster, "kv", "diff", "/e/two/", str(file), code=2)
+    assert b"line 4" in refused.stderr and not refused.stdout
     delete_all_keys(etcd_cluster)
 
 

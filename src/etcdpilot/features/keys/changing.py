@@ -11,7 +11,7 @@ from etcdpilot.etcd.errors import EtcdError, NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Get, If, Put
 from etcdpilot.features.keys.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.model.answers import Header, Lease, RangeResult
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import Refused
 
 # etcd's own limits are 128 operations a transaction and 1.5 MiB a request, unless its options say
 # otherwise.
@@ -81,21 +81,15 @@ class KeyImport:
     _running: set[asyncio.Task[None]] = field(default_factory=set)
 
     async def run(self, lines: AsyncIterator[Line]) -> Imported:
-        """SpecError if the export is incomplete. The keys that it contains are written anyway."""
+        """Write the keys of all lines, which may be those of several exports."""
         try:
-            end = await self._take(lines)
+            await self._take(lines)
             await self._drain()
         except BaseException:
             for task in self._running:
                 task.cancel()
             await asyncio.gather(*self._running, return_exceptions=True)
             raise
-        if end is None or end.keys != self.done.keys:
-            reason = "its last line is missing" if end is None else f"its last line says {end.keys}"
-            raise SpecError(
-                f"The export is incomplete: it contains {self.done.keys} keys, and {reason}.",
-                remedy=f"These keys were imported. Export again, then import with {self.again}.",
-            )
         return self.done
 
     @property
@@ -104,18 +98,17 @@ class KeyImport:
         option = "--only-missing" if self.only_missing else "--resume"
         return f"{option} --leases" if self.with_leases else option
 
-    async def _take(self, lines: AsyncIterator[Line]) -> End | None:
+    async def _take(self, lines: AsyncIterator[Line]) -> None:
         chunk: list[Pair] = []
         size, last = 0, b""
         async for line in lines:
             match line:
                 case Head(_, _, keys):
-                    self.done.expected = keys
+                    self.done.expected += keys
                 case LeaseLine():
                     await self._grant(line)
                 case End():
-                    await self._begin(chunk)
-                    return line
+                    pass  # another export may follow
                 case Pair():
                     if chunk and (
                         len(chunk) >= self._operations
@@ -123,18 +116,15 @@ class KeyImport:
                         or line.key <= last
                     ):
                         await self._begin(chunk)
-                        if (
-                            line.key <= last
-                        ):  # no export is like that; the later line of a key must win
+                        if line.key <= last:  # in joined exports, the later line of a key must win
                             await self._drain()
                         chunk, size = [], 0
                     chunk.append(line)
                     size, last = size + line.size, line.key
         await self._begin(chunk)
-        return None
 
     async def _grant(self, line: LeaseLine) -> None:
-        if self.with_leases and line.granted_ttl > 0:
+        if self.with_leases and line.granted_ttl > 0 and line.lease not in self._leases:
             self._leases[line.lease] = await self.client.leases.grant(line.granted_ttl)
 
     async def _grant_again(self, chunk: Sequence[Pair]) -> None:

@@ -89,9 +89,9 @@ async def print_export(lines: AsyncIterator[Line]) -> None:
 def import_(
     where: KeyCluster, output: str, source: str, resume: bool, only_missing: bool, leases: bool
 ) -> None:
-    """Write the keys of an export. To bring back deleted keys, use --only-missing. Without it, all
-    keys get their old values again, even if they were changed later. After an interruption, run the
-    same command again with --resume."""
+    """Write the keys of an export, or of several that were joined. To bring back deleted keys, use
+    --only-missing. Without it, all keys get their old values again, even if they were changed
+    later. After an interruption, run the same command again with --resume."""
     quiet = output == "json"
     done = asyncio.run(
         write_import(
@@ -126,14 +126,18 @@ async def write_import(
     quiet: bool,
 ) -> Any:
     from etcdpilot.features.keys.changing import KeyImport
-    from etcdpilot.features.keys.export_files import lines_of
+    from etcdpilot.features.keys.export_files import Exports, lines_of
     from etcdpilot.features.keys.views import Counter
 
-    counter = Counter(quiet)
+    counter, exports = Counter(quiet), Exports()
     async with where.client() as client:
         work = KeyImport(client, resume, only_missing, leases, counter.imported)
         try:
-            return await work.run(lines_of(source))
+            done = await work.run(lines_of(source, exports))
+        except SpecError as error:
+            if exports.starts:  # a pipe
+                error.why += "\nKeys before this line may have been written."
+            raise
         except ClusterFailed as error:
             go_on = (
                 f"{work.done.keys} keys were written. To continue:\n"
@@ -143,6 +147,12 @@ async def write_import(
             raise
         finally:
             counter.end()
+    if exports.gap:
+        raise SpecError(
+            exports.gap,
+            remedy=f"These keys were imported. Export again, then import with {work.again}.",
+        )
+    return done
 
 
 @click.command()

@@ -4,47 +4,114 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections import deque
+from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
 from typing import BinaryIO
 
-from etcdpilot.features.keys.export_lines import Head, Line, Pair, read_line
+from etcdpilot.features.keys.export_lines import End, Head, Line, Pair, read_line
 from etcdpilot.model.errors import SpecError
 
 AT_ONCE = 256
 
 
-async def lines_of(source: str) -> AsyncIterator[Line]:
-    """`-` is standard input. SpecError for a line that is none; the file's end alone says nothing
-    about a cut."""
+@dataclass
+class Exports:
+    """Counts the lines of a file with one export, or with several that were joined."""
+
+    starts: list[int] = field(default_factory=list)  # the first line of each
+    gap: str = ""  # why the first incomplete one is incomplete
+    _keys: int | None = None  # of the present one; None after its end
+
+    def note(self, number: int, line: Line) -> None:
+        if isinstance(line, Head) and self._keys is not None:
+            self._lacks(f"its last line is missing before line {number}")
+        if isinstance(line, Head) or self._keys is None:
+            self.starts.append(number)
+            self._keys = 0
+        if isinstance(line, Pair):
+            self._keys += 1
+        elif isinstance(line, End):
+            if line.keys != self._keys:
+                self._lacks(f"its last line says {line.keys}")
+            self._keys = None
+
+    def end(self) -> None:
+        if self._keys is not None or not self.starts:
+            self._lacks("its last line is missing")
+
+    def _lacks(self, reason: str) -> None:
+        which = f" that begins in line {self.starts[-1]}" if len(self.starts) > 1 else ""
+        self.gap = (
+            self.gap
+            or f"The export{which} is incomplete: it contains {self._keys or 0} keys, and {reason}."
+        )
+
+
+async def lines_of(source: str, exports: Exports) -> AsyncIterator[Line]:
+    """All lines, which are also noted in `exports`. `-` is standard input. SpecError for a line
+    that is none: before the first line, unless the input is a pipe, which can be read only once."""
     with _opened(source) as file:
+        if file.seekable():
+            start = file.tell()
+            _survey(file, source)
+            file.seek(start)
         numbered = enumerate(file, 1)
         # In a thread: an input that comes slowly shall not hold up the writes that are on their
         # way.
         while part := await asyncio.to_thread(lambda: list(islice(numbered, AT_ONCE))):
-            for number, text in part:
-                if text.strip():
-                    yield read_line(text, number, source)
+            for line in _parsed(part, source, exports):
+                yield line
+        exports.end()
+
+
+def _parsed(numbered: Iterable[tuple[int, bytes]], source: str, exports: Exports) -> Iterator[Line]:
+    for number, text in numbered:
+        if text.strip():
+            line = read_line(text, number, source)
+            exports.note(number, line)
+            yield line
+
+
+def _survey(file: BinaryIO, source: str) -> Exports:
+    exports = Exports()
+    deque(_parsed(enumerate(file, 1), source, exports), maxlen=0)
+    exports.end()
+    return exports
+
+
+def _require_one_export(file: BinaryIO, source: str) -> None:
+    """Keys are compared without their prefix, of which joined exports have several. Keys that were
+    cut off would be reported as differences."""
+    exports = _survey(file, source)
+    if len(exports.starts) > 1:
+        raise SpecError(
+            f"{source} contains more than one export: the second begins in line {exports.starts[1]}.",
+            remedy="Compare one export at a time.",
+        )
+    if exports.gap:
+        raise SpecError(f"{source} cannot be compared.", why=exports.gap, remedy="Export again.")
 
 
 async def pairs_of(source: str) -> AsyncIterator[tuple[bytes, bytes]]:
     """Keys without the prefix that was exported, and their values, in the order of bytes."""
     prefix, last = b"", b""
-    async for line in lines_of(source):
-        match line:
-            case Head():
+    with _opened(source) as file:
+        _require_one_export(file, source)
+        file.seek(0)
+        for line in _parsed(enumerate(file, 1), source, Exports()):
+            if isinstance(line, Head):
                 prefix = line.prefix
-            case Pair():
+            elif isinstance(line, Pair):
                 if line.key <= last:
                     raise SpecError(
                         f"The keys in {source} are not sorted: {line.key!r} follows {last!r}."
                     )
                 last = line.key
                 yield line.key.removeprefix(prefix), line.value
-            case _:
-                pass
 
 
 @contextmanager
