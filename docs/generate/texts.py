@@ -41,14 +41,15 @@ VARIABLES = {
 
 EXIT_CODES = {
     0: "Done, or healthy.",
-    1: "`status`, `health` and other commands that check something: a check failed.",
+    1: "`status`, `health` and other commands that check something: a check failed. A change: its steps are done, "
+    "but the cluster is not healthy yet, for example because a member was down before.",
     2: "The cluster file or the command line is wrong. Nothing was changed.",
     3: "Refused: the change would break a [promise](../guide/promises.md), somebody declined it, or another "
     "command is changing the cluster.",
     4: "The cluster changed after the plan was made, or the command lost its lock on the cluster. Run the command "
     "again. If you saved the plan, save a new one first.",
     5: "A host failed or cannot be reached. Run the command again when it is back.",
-    6: "etcd answered with an error, or not at all.",
+    6: "etcd answered with an error, or not at all. Or a member that should work after a change does not.",
     70: "A bug in etcdpilot. The message names a file with details.",
     130: "Stopped with Ctrl-C. Run the command again to continue.",
     141: "The program that read the output ended first, as `head` does.",

@@ -142,7 +142,7 @@ def test_a_full_cluster_is_repaired_after_its_dead_member_was_removed(folder: Fo
     )
     refused = folder.run("recover", "nospace", "--yes", code=3)
     assert "etcdpilot member remove etcd-2" in refused.err
-    folder.run("member", "remove", "etcd-2", "--yes")
+    folder.run("member", "remove", "etcd-2", "--yes", code=1)  # the alarm is still raised
     folder.run("recover", "nospace", "--keep-revisions", "2", "--yes")
     folder.run("ctl", "--", "put", "/new", "1")
 

@@ -36,7 +36,7 @@ from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.observation import EtcdObservation, Marker, Observation
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.status import Status
+from etcdpilot.model.status import MemberRow, Status
 from etcdpilot.observing.status import status_of
 from etcdpilot.planning.ownership import is_a_strangers
 from etcdpilot.planning.proof import planned_steps
@@ -70,6 +70,8 @@ class Agreeing:
 
     def show_event(self, event: Event) -> None: ...
 
+    def conclude(self, unhealthy) -> None: ...
+
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
@@ -94,6 +96,11 @@ def file(tmp_path: Path) -> Path:
 
 def plan_of(members: Membership, *steps: ProbePeer) -> Plan:
     return Plan("dev", members, tuple(planned_steps(steps, members)))
+
+
+def status_with(members: Membership) -> Status:
+    rows = tuple(MemberRow(name, "1", state.value, (), ()) for name, state in members.states)
+    return Status("dev", "1", 1, "etcd-0", members.quorum, "3.5.35", rows, ())
 
 
 async def planned(site: ClusterContext) -> Plan:
@@ -166,8 +173,8 @@ async def test_a_change_is_complete_if_the_plan_that_was_carried_out_is(
     async def plan(site: ClusterContext) -> Plan:
         return plans.pop(0) if plans else plan_of(after)
 
-    async def status(site: ClusterContext) -> None:
-        return None
+    async def status(site: ClusterContext) -> Status:
+        return status_with(after)
 
     monkeypatch.setattr(operations, "apply", applied)
     monkeypatch.setattr(operations, "plan", plan)

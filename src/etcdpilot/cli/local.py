@@ -155,7 +155,7 @@ def down(
         if context.wanted.kind is not HostKind.LOCAL:
             confirm_stop(context, meant)
 
-    change = Change("down", plan=operations.stop, completes=False)
+    change = Change("down", plan=operations.stop, completes=False, stops=True)
     nothing = f"No member of {chosen.wanted.name} runs on a host that can be reached."
     if chosen.wanted.kind is HostKind.LOCAL:
         nothing = f"{chosen.wanted.name} is not running."

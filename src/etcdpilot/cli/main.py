@@ -212,8 +212,17 @@ def main(ctx: click.Context, file: str | None, state: str | None, output: str | 
     """Build and operate highly available etcd clusters."""
     if os.environ.get("NO_COLOR"):
         ctx.color = False
-    ctx.obj = {"file": file, "state": state, "output": output}
+    ctx.obj = {"file": file, "state": state, "output": output, "unhealthy": None}
     listener.set(show_progress)
+
+
+@main.result_callback()
+@click.pass_context
+def end_unhealthy(ctx: click.Context, result: object, /, **options: object) -> object:
+    """A change that leaves the cluster unhealthy never exits with 0."""
+    if ctx.obj["unhealthy"] is not None:
+        raise ctx.obj["unhealthy"]
+    return result
 
 
 def show_progress(progress: Progress | None) -> None:

@@ -93,5 +93,5 @@ def maintain(
     """Carry out a plan that does not come from the cluster file, and show the cluster's health."""
     from etcdpilot.workflows.execute import Change
 
-    change = Change(command, plan=plan, edit=edit, completes=False, shows_health=True)
+    change = Change(command, plan=plan, edit=edit, completes=False)
     carry_out_anywhere(chosen, change, yes=yes, events=events, nothing=nothing)

@@ -16,7 +16,7 @@ from etcdpilot.applying.asking import ask_in_own_thread
 from etcdpilot.console import documents, plans
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean, wrapped
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.errors import ClusterFailed, Refused
 
 if TYPE_CHECKING:
     from etcdpilot.model.events import Event
@@ -72,6 +72,10 @@ class Terminal:
                 click.echo(documents.event_line(event))
             elif self.format is Format.TEXT:
                 self.progress.show(event)
+
+    def conclude(self, unhealthy: ClusterFailed | None) -> None:
+        """`cli.main` raises it when the command has done and printed everything else."""
+        click.get_current_context().obj["unhealthy"] = unhealthy
 
 
 DETAILS = "etcdpilot.details"

@@ -118,3 +118,10 @@ class ClusterFailed(EtcdpilotError):
     """etcd answered with an error, or did not answer."""
 
     exit_code = 6
+
+
+class LeftUnhealthy(ClusterFailed):
+    """A change has succeeded, but the cluster has a problem that the change was not to solve. The
+    exit code is that of `status`."""
+
+    exit_code = 1

@@ -115,6 +115,7 @@ async def destroy(
         asks_once=True,
         asks_always=known,
         completes=False,
+        stops=True,
     )
     outcome = await execute(path, root, change, dialog)
     require_all_reached(destruction.not_reached, only_host)

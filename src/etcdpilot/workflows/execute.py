@@ -1,7 +1,8 @@
 """The one way in which etcdpilot changes a cluster.
 
 `execute` takes the lock, reads the cluster file, edits it in memory, plans, shows the plan, asks,
-writes the file, carries out the steps, and plans again if the cluster changed in the meantime.
+writes the file, carries out the steps, and plans again if the cluster changed in the meantime. At
+the end it judges the cluster's health.
 Until the user has agreed, the cluster file, the state directory and the hosts stay as they were.
 """
 
@@ -16,7 +17,7 @@ from typing import TYPE_CHECKING, Protocol
 from etcdpilot.files.reading import read_text
 from etcdpilot.files.writing import write_again
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.errors import HostFailed, StalePlanError
+from etcdpilot.model.errors import ClusterFailed, HostFailed, LeftUnhealthy, StalePlanError
 from etcdpilot.model.events import Event, Planned
 from etcdpilot.model.learners import without_learners
 from etcdpilot.model.member_steps import AddLearner, RemoveMember
@@ -29,6 +30,7 @@ from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning import unfinished
 from etcdpilot.planning.external import without_hosts
 from etcdpilot.planning.starting import is_housekeeping
+from etcdpilot.planning.verdict import verdict
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.kept_data import forget_destruction
@@ -47,6 +49,7 @@ if TYPE_CHECKING:
 
 # plans that are made when the cluster keeps changing, for example because members are starting
 ATTEMPTS = 5
+SETTLING_SECONDS = 10.0  # for an election, or a busy member, right after the last step
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +96,7 @@ class Change:
     asks_once: bool = False  # the user agrees to the goal, however the steps change
     asks_always: bool = False  # also if there are no steps, because something else follows
     completes: bool = True  # whether the cluster is as its file says afterwards
-    shows_health: bool = False  # whether to look at the members at the end even if not
+    stops: bool = False  # its purpose is to stop members, so their health is not judged
     automatic: bool = False  # by `upkeep run`, which the journal then names instead of a user
 
 
@@ -106,6 +109,10 @@ class Dialog(Protocol):
         """Return when the user agrees to the plan; raise Refused otherwise."""
 
     def show_event(self, event: Event) -> None: ...
+
+    def conclude(self, unhealthy: ClusterFailed | None) -> None:
+        """The steps are done. A command may go on with another change, but it must end with the
+        last `unhealthy`, unless that is None."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +134,7 @@ async def execute(path: Path, root: Path, change: Change, dialog: Dialog) -> Out
 
     Raises Refused if another controller is at work, if the plan is not safe, or if the user
     declines; StalePlanError if the cluster or its file keep changing; HostFailed and ClusterFailed
-    if a step fails. Running it again continues.
+    if a step fails, or the cluster is worse off than planned. Running it again continues.
     """
     state, clock = StateFolder(root), SystemClock()
     with (
@@ -166,14 +173,16 @@ async def execute(path: Path, root: Path, change: Change, dialog: Dialog) -> Out
             )
             steps = len(context.done)
             if not change.completes:
-                looks = change.shows_health and steps
-                status = await status_of_cluster(context) if looks else None
+                status = await judge(context, last, dialog) if steps and not change.stops else None
                 return Outcome(wanted, first, last, steps, status, edited=edited != text)
             remaining = await complete(context, first, dialog, record)
             if remaining is None and not unfinished(wanted, last):
                 note_machines(context.wanted, state, context.hosts.not_reached)
                 forget_replaced(path, edited, wanted)
-            status = await status_of_cluster(context)
+            if steps:
+                status = await judge(context, last, dialog, is_final=remaining is None)
+            else:
+                status = await status_of_cluster(context)
             return Outcome(wanted, first, last, steps, status, remaining, edited != text)
 
 
@@ -214,9 +223,31 @@ async def execute_external(
                 first, last = await carry_out(context, planned, dialog, agreed, record, edits=False)
                 steps = len(context.done)
                 forget_removed(context)
-                looks = steps or change.completes
-                status = await status_of_cluster(context) if looks else None
+                if steps:
+                    status = await judge(context, last, dialog)
+                else:
+                    status = await status_of_cluster(context) if change.completes else None
                 return Outcome(context.wanted, first, last, steps, status)
+
+
+async def judge(
+    context: ClusterContext, last: Plan, dialog: Dialog, *, is_final: bool = True
+) -> Status:
+    """The state after a change. Raises ClusterFailed if it is worse than the plan expects, so that
+    no further change follows. Any other problem goes to `dialog.conclude`.
+
+    Not `is_final`: more steps have become necessary, which `require_complete` explains better.
+    """
+    deadline = context.clock.monotonic() + SETTLING_SECONDS
+    while True:
+        status = await status_of_cluster(context)
+        unhealthy = verdict(status, last, context.done)
+        if unhealthy is None or isinstance(unhealthy, LeftUnhealthy) or not is_final:
+            dialog.conclude(unhealthy)
+            return status
+        if context.clock.monotonic() > deadline:
+            raise unhealthy
+        await context.clock.sleep(0.2)
 
 
 def forget_removed(context: ClusterContext) -> None:

@@ -44,7 +44,7 @@ async def run(
     for task in Task:
         if task not in tasks:
             continue
-        result = await result_of(task, cluster)
+        result = with_verdict(await result_of(task, cluster), cluster)
         record = record.with_result(result, now())
         write_record(state, record)
         show(result)
@@ -66,6 +66,16 @@ async def result_of(task: Task, cluster: MaintainedCluster) -> TaskResult:
         return failed(task, error)
     except Exception as error:
         return failed(task, cluster.explain(error))
+
+
+def with_verdict(result: TaskResult, cluster: MaintainedCluster) -> TaskResult:
+    """A task whose last change has left the cluster unhealthy needs a person."""
+    unhealthy = cluster.verdicts[-1] if cluster.verdicts else None
+    cluster.verdicts.clear()
+    if unhealthy is None:
+        return result
+    troubles = (*result.troubles, *failed(result.task, unhealthy).troubles)
+    return TaskResult(result.task, Outcome.FAILED, f"{result.text}; {unhealthy.what}", troubles)
 
 
 def failed(task: Task, error: EtcdpilotError) -> TaskResult:

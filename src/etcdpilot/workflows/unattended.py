@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.clusterfile import edit as edit_file
-from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.upkeep import CompactHistory, DisarmNoSpace
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange, MadeChange, UpkeepPolicy
 from etcdpilot.observing.clock import Clock, SystemClock
@@ -52,6 +52,8 @@ class MaintainedCluster:
     diagnose: Callable[[], Awaitable[Diagnosis]]
     explain: Callable[[Exception], EtcdpilotError]  # for unexpected errors
     clock: Clock = field(default_factory=SystemClock)
+    # what each change of the present task has left, if the cluster was not healthy then
+    verdicts: list[ClusterFailed | None] = field(default_factory=list)
 
     @property
     def policy(self) -> UpkeepPolicy:
@@ -108,6 +110,9 @@ class Unattended:
     def show_event(self, event: Event) -> None:
         """The journal has them."""
 
+    def conclude(self, unhealthy: ClusterFailed | None) -> None:
+        self.cluster.verdicts.append(unhealthy)
+
 
 def repeated(before: MadeChange) -> Refused:
     """The problem is back, or the repair did not help."""
@@ -133,7 +138,7 @@ async def change_unattended(
     the time windows or after too many changes.
     """
     dialog = Unattended(cluster, change)
-    made = replace(change_for(change), command=COMMAND, automatic=True, shows_health=False)
+    made = replace(change_for(change), command=COMMAND, automatic=True)
     outcome = await cluster.change(made, dialog)
     if dialog.plan is not None:
         history = read_history(cluster.state, cluster.now())
@@ -175,7 +180,7 @@ def change_for(change: AutomaticChange) -> Change:
             return replace_dead_member(change)
         case _:
             assert_never(change.action)
-    return Change("apply", plan=plan, completes=False, shows_health=True)
+    return Change("apply", plan=plan, completes=False)
 
 
 def remove_learner(change: AutomaticChange) -> Change:
@@ -193,7 +198,7 @@ def remove_learner(change: AutomaticChange) -> Change:
             raise Postponed(f"{change.member} has started, or was removed.")
         return remove_learner_plan(inputs, found[0]) if found else plan_of(inputs)
 
-    return Change("apply", plan=plan, edit=edit, completes=False, shows_health=True)
+    return Change("apply", plan=plan, edit=edit, completes=False)
 
 
 def replace_dead_member(change: AutomaticChange) -> Change:

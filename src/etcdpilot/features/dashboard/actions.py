@@ -196,7 +196,7 @@ def simple_change(action: Action) -> Change:
         case "upgrade":
             return upgrade_to(action.version, action.directory or None)
         case _:  # they leave the cluster file as it is
-            return Change(action.words, planner_of(action), completes=False, shows_health=True)
+            return Change(action.words, planner_of(action), completes=False)
 
 
 def planner_of(action: Action) -> Planner:

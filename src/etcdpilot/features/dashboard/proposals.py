@@ -20,7 +20,7 @@ from etcdpilot.console.endpoints import carry_out_on
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.dashboard.actions import Action, change_for
 from etcdpilot.model.codec import encode
-from etcdpilot.model.errors import EtcdpilotError, Refused, StalePlanError
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, StalePlanError
 from etcdpilot.model.runs import PlanOutline, outline
 from etcdpilot.model.saved_plans import without_secrets
 from etcdpilot.state.runs import runs
@@ -66,6 +66,8 @@ class Looking:
 
     def show_event(self, event: Event) -> None: ...
 
+    def conclude(self, unhealthy: ClusterFailed | None) -> None: ...
+
 
 @dataclass
 class Approving:
@@ -74,6 +76,7 @@ class Approving:
     approved: str
     removes: tuple[str, ...] = ()  # members that the user wants to remove
     begun: asyncio.Event = field(default_factory=asyncio.Event)
+    unhealthy: ClusterFailed | None = None  # what the change has left
 
     def show_plan(self, plan: Plan) -> None: ...
 
@@ -87,6 +90,9 @@ class Approving:
 
     def show_event(self, event: Event) -> None:
         self.begun.set()
+
+    def conclude(self, unhealthy: ClusterFailed | None) -> None:
+        self.unhealthy = unhealthy
 
 
 @dataclass
@@ -191,6 +197,7 @@ class Planner:
                 outcome = await carry_out_on(self.cluster.choose(), change, dialog)
             if change.completes and self.cluster.is_managed and outcome.steps:
                 require_complete(outcome)
+            proposal.error = dialog.unhealthy
         except EtcdpilotError as error:
             proposal.error = error
         except Exception as error:
