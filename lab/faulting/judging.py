@@ -16,8 +16,8 @@ from lab.site import Site
 # and elect a leader, and the writer waits one second for each member that is down.
 ELECTION = 8.0
 PATIENCE = 240.0  # seconds after which a command counts as hanging
-# Allowed exit codes: done, refused, outdated plan, a host failed, etcd failed.
-ENDINGS = (0, 3, 4, 5, 6)
+# Allowed exit codes: done, done but unhealthy, refused, outdated plan, a host or etcd failed.
+ENDINGS = (0, 1, 3, 4, 5, 6)
 DATA = ("var/lib", "srv")
 
 

@@ -70,6 +70,17 @@ def test_a_failed_member_is_seen_at_once_and_replaced_through_a_plan(server: Ser
     until(lambda: set(server.states().values()) == {"voting"})
 
 
+def test_a_change_that_leaves_a_member_down_ends_with_an_error(server: Server):
+    down, other = sorted(set(server.cluster.states()) - {server.cluster.leader()})
+    server.cluster.kill(down)
+    until(lambda: server.states().get(down) == "down", 10)
+    page = server.approve(do="move-leader", member=other)
+    server.ended(page)
+    until(lambda: "is not healthy yet" in server.ask("GET", page)[2])
+    assert down in server.ended(page)["error"][1] and server.cluster.leader() == other
+    server.cluster.run("up")
+
+
 def test_a_change_of_the_command_line_is_followed_and_stopped_after_its_step(server: Server):
     """Its page offers a plan for the remaining members. No member is restarted twice."""
     before = len(server.cluster.journal())

@@ -107,6 +107,17 @@ def test_a_problem_is_shown_until_it_is_gone(dev: Folder) -> None:
     dev.run("upkeep", "status")
 
 
+def test_a_change_of_a_run_that_leaves_the_cluster_unhealthy_needs_a_person(dev: Folder) -> None:
+    (dev.path / ".etcdpilot/dev/client.crt").unlink()
+    dev.run("upkeep", "run", "--only", "certificates")
+    raise_alarm(dev)
+    (dev.path / ".etcdpilot/dev/client.crt").unlink()
+    ended = dev.run("upkeep", "run", "--only", "certificates", code=1)
+    assert "is not healthy yet" in ended.out and "NOSPACE" in ended.out
+    dev.run("ctl", "--", "alarm", "disarm")
+    dev.run("upkeep", "run", "--only", "certificates")
+
+
 def test_a_run_waits_while_somebody_changes_the_cluster(dev: Folder, tmp_path: Path) -> None:
     held = ["-m", "etcdpilot.testing.crash_injection", "stop:after:1", "restart", "--yes"]
     somebody = dev.begin_python(*held)

@@ -88,11 +88,13 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
     run = read_run(cluster.root, name) if cluster.root else None
     if run is None:
         return None
-    head = [tag("p", run_label(run), " Began ", when(run.began), f", by {run.by}.", role="status")]
+    left = None if run.error else planner.afterwards.get(run.id)
+    shown = label("bad", "done, with a problem") if left else run_label(run)
+    head = [tag("p", shown, " Began ", when(run.began), f", by {run.by}.", role="status")]
     if run.error is not None:
         what, why, remedy = run.error
         head.append(error_view(EtcdpilotError(what, why=why, remedy=remedy), cluster))
-    elif (left := planner.afterwards.get(run.id)) is not None:
+    elif left is not None:
         head.append(error_view(left, cluster))
     if run.interrupted:
         text = "Its process was ended before it had finished. Steps that are done stay done."
@@ -109,7 +111,10 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
         text = "The cluster changed meanwhile. Earlier plans of this change:"
         body += [tag("h2", text), *plans[1:]]
     parts = [("state", joined(head)), ("steps", joined(body))]
-    return Page(run.command, parts, run_document(run, cluster), cluster.command(run.command))
+    document = run_document(run, cluster)
+    if left is not None:
+        document["error"] = [left.what, left.why, left.remedy]
+    return Page(run.command, parts, document, cluster.command(run.command))
 
 
 def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
