@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -24,6 +25,7 @@ from etcdpilot.console.selecting import (
     with_output,
 )
 from etcdpilot.console.suggestions import say
+from etcdpilot.files.reading import folder_of
 from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.cluster import Directory, HostKind
@@ -208,8 +210,8 @@ def local_cluster(
     from etcdpilot.workflows.opening import begin_local
 
     called = name_of(name, directory)
-    folder = Path(directory).absolute() if directory else (LOCAL_FOLDER / called).absolute()
-    file = folder / "cluster.yaml"
+    file = Path(directory or LOCAL_FOLDER / called, "cluster.yaml").absolute()
+    folder = folder_of(file)
     refuse_sudo(folder)
     etcd_text = "" if file.exists() else begin_local(file, requested.to_options(called))
     wanted, warnings = read(file)
@@ -222,7 +224,7 @@ def name_of(name: str | None, directory: str | None) -> str:
     if name:
         return name
     if directory:
-        return Path(directory).absolute().name
+        return Path(os.path.abspath(directory)).name  # noqa: PTH100 - a link keeps its name
     found = sorted(LOCAL_FOLDER.glob("*/cluster.yaml"))
     return found[0].parent.name if len(found) == 1 else DEFAULT_NAME
 

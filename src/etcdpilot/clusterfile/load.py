@@ -25,6 +25,7 @@ from etcdpilot.clusterfile.partial_parse import parse_readable_part
 from etcdpilot.clusterfile.report import Path, Report, path_text
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.clusterfile.yamltree import NotYaml, YamlTree, read_tree
+from etcdpilot.files.reading import folder_of
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.releases import warnings_when_building
 from etcdpilot.model.versions import Version
@@ -45,7 +46,7 @@ def load_file(path: str | FilePath) -> Loaded:
     except UnicodeDecodeError as error:
         where = f"byte {error.start} is not UTF-8"
         raise SpecError(f"{path} is not a text file.", why=where, remedy=SCHEMA_HINT) from error
-    return load(text, FilePath(path).name, str(FilePath(path).absolute().parent))
+    return load(text, FilePath(path).name, str(folder_of(FilePath(path))))
 
 
 def load(text: str, file_name: str = "cluster.yaml", folder: str = ".") -> Loaded:

@@ -15,6 +15,7 @@ from click import get_current_context
 
 from etcdpilot.console import suggestions
 from etcdpilot.files.permissions import user_name
+from etcdpilot.files.reading import folder_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.errors import Problem, SpecError
@@ -82,6 +83,9 @@ def select_cluster(
     choose from. Raises Refused if the command `needs_hosts`, but etcdpilot does not manage them."""
     path = Path(file) if file else find_file()
     wanted, warnings = read(path)
+    if path.is_symlink() and is_link_to_cluster(path, wanted):
+        path = path.resolve()
+        wanted, warnings = read(path)
     if needs_hosts and not wanted.has_hosts:
         from etcdpilot.console.instead import refuse_external
 
@@ -95,6 +99,20 @@ def select_cluster(
     return SelectedCluster(
         path, with_addresses(wanted, StateFolder(root).addresses()), root, warnings
     )
+
+
+def is_link_to_cluster(link: Path, wanted: ClusterSpec) -> bool:
+    """Whether the cluster was built from the file that `link` points to. Otherwise its members and
+    records are next to the link, and the file may be a template in a folder that is read-only."""
+
+    def was_built_from(path: Path) -> bool:
+        folder, state = folder_of(path), default_state(path, wanted.name)
+        if any((folder / "members" / member.name / "run").exists() for member in wanted.members):
+            return True
+        has_own_file = state != folder and (state / "cluster.yaml").exists()
+        return (state / "identity.json").exists() and not has_own_file
+
+    return was_built_from(link.resolve()) and not was_built_from(link)
 
 
 def require_records(chosen: SelectedCluster, impossible: str) -> None:
@@ -194,12 +212,14 @@ def default_root() -> Path | None:
 def default_state(path: Path, name: str) -> Path:
     """The state directory if none was given. For local clusters, it contains the cluster file. For
     others, it is next to the file."""
-    path = path.absolute()
-    if path.parent.parent.name == LOCAL_FOLDER.name and path.parent.name == name:
-        return path.parent
-    if (path.parent / "identity.json").exists():
-        return path.parent
-    return state_root(path.parent, name)
+    folder = folder_of(path)
+    beside = state_root(folder, name)
+    if (folder / "identity.json").exists():
+        return folder
+    is_local = any(
+        each.parts[-2:] == (LOCAL_FOLDER.name, name) for each in (folder, path.absolute().parent)
+    )
+    return folder if is_local and not (beside / "identity.json").exists() else beside
 
 
 def read(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 from etcdpilot.files.permissions import require_trusted
@@ -36,6 +37,12 @@ def read_text(path: Path) -> str:
         raise SpecError(
             f"{path} is not a text file.", why=f"Byte {error.start} is not UTF-8."
         ) from error
+
+
+def folder_of(path: Path) -> Path:
+    """The folder of a file, without `..` and links, so that every spelling of `path` gives the
+    same. If the file itself is a link, it is the folder of the link."""
+    return path.parent if is_stream(path) else Path(os.path.realpath(path.parent))
 
 
 def is_stream(path: Path) -> bool:

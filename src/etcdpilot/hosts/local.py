@@ -17,6 +17,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.permissions import make_directory
@@ -26,7 +27,13 @@ from etcdpilot.hosts.data import look_at_data
 from etcdpilot.hosts.freeing import Installation
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
 from etcdpilot.hosts.lock import Lock
-from etcdpilot.hosts.processes import environment_of, is_running, processes_of, started_at
+from etcdpilot.hosts.processes import (
+    environment_of,
+    is_running,
+    processes_of,
+    respelled,
+    started_at,
+)
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.files import FileObservation, FileToWrite
@@ -58,6 +65,9 @@ class LocalHost:
 
     async def look(self, question: HostQuery) -> HostFacts:
         process = self._process()
+        if process is not None:
+            paths = (question.data, *question.files)
+            process = replace(process, arguments=respelled(process.arguments, paths))
         return HostFacts(
             machine=this_machine(question.data),
             files=tuple(

@@ -11,7 +11,7 @@ import os
 import shlex
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
@@ -22,17 +22,42 @@ PROC = Path("/proc")
 
 
 def processes_of(script: str, data: str) -> list[Process]:
-    """The processes that run `script`, or an etcd with the data directory `data`."""
-    return [process for process in all_processes(script, data) if is_of(process, script, data)]
+    """The processes that run `script`, or an etcd with the data directory `data`, however these
+    paths were spelled when they started."""
+    candidates = all_processes(f"/{Path(script).name}", "--data-dir")
+    return [process for process in candidates if is_of(process, script, data)]
 
 
 def is_of(process: Process, script: str, data: str) -> bool:
     arguments = process.arguments
-    if f"--data-dir={data}" in arguments:
+    directories = [
+        *(word.partition("=")[2] for word in arguments if word.startswith("--data-dir=")),
+        *(value for flag, value in pairwise(arguments) if flag == "--data-dir"),
+    ]
+    scripts = [word for word in arguments if word.endswith(f"/{Path(script).name}")]
+    return any(is_same(each, data) for each in directories) or any(
+        is_same(each, script) for each in scripts
+    )
+
+
+def is_same(named: str, own: str) -> bool:
+    """A relative path of another process says nothing here."""
+    if named == own:
         return True
-    if script in arguments:
-        return True
-    return ("--data-dir", data) in pairwise(arguments)
+    return named.startswith("/") and os.path.realpath(named) == os.path.realpath(own)
+
+
+def respelled(arguments: tuple[str, ...], paths: Sequence[str]) -> tuple[str, ...]:
+    """With the spelling of `paths` in flags that name one of them, so that they compare as
+    equal."""
+
+    def flag(word: str) -> str:
+        name, _, value = word.partition("=")
+        if not value.startswith("/") or value in paths:
+            return word
+        return next((f"{name}={path}" for path in paths if is_same(value, path)), word)
+
+    return tuple(map(flag, arguments))
 
 
 def all_processes(*texts: str) -> Iterator[Process]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -20,15 +21,24 @@ def issued_clients(root: Path) -> tuple[IssuedClient, ...]:
         found = [IssuedClient(**each) for each in json.loads((root / CLIENTS).read_text())]
     except (FileNotFoundError, ValueError, TypeError):
         return ()
-    newest = {(each.name, each.directory): each for each in found}
+    newest = {place_of(each): each for each in found}
     return tuple(sorted(newest.values(), key=lambda each: each.name))
 
 
 def issued_to(root: Path, name: str, directory: Path) -> IssuedClient | None:
-    place = (name, str(directory.absolute()))
     return next(
-        (each for each in issued_clients(root) if (each.name, each.directory) == place), None
+        (
+            each
+            for each in issued_clients(root)
+            if place_of(each) == (name, os.path.realpath(directory))
+        ),
+        None,
     )
+
+
+def place_of(client: IssuedClient) -> tuple[str, str]:
+    """The same for every spelling of its directory."""
+    return client.name, os.path.realpath(client.directory)
 
 
 def forget_clients(root: Path, fingerprints: frozenset[str]) -> None:

@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from etcdpilot.files.reading import read_text
+from etcdpilot.files.reading import folder_of, read_text
 from etcdpilot.files.writing import write_again
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed, HostFailed, LeftUnhealthy, StalePlanError
@@ -63,7 +63,7 @@ class CurrentFile:
 
     @property
     def folder(self) -> str:
-        return str(self.path.absolute().parent)
+        return str(folder_of(self.path))
 
     @property
     def place(self) -> dict[str, str]:
@@ -172,6 +172,7 @@ async def execute(path: Path, root: Path, change: Change, dialog: Dialog) -> Out
                 context, change, dialog, agreed, record, edits=edited != text
             )
             steps = len(context.done)
+            status: Status | None
             if not change.completes:
                 status = await judge(context, last, dialog) if steps and not change.stops else None
                 return Outcome(wanted, first, last, steps, status, edited=edited != text)
@@ -223,6 +224,7 @@ async def execute_external(
                 first, last = await carry_out(context, planned, dialog, agreed, record, edits=False)
                 steps = len(context.done)
                 forget_removed(context)
+                status: Status | None
                 if steps:
                     status = await judge(context, last, dialog)
                 else:
@@ -368,7 +370,7 @@ def forget_replaced(path: Path, text: str, wanted: ClusterSpec) -> None:
         return  # without importing the parser of cluster files, which takes 0.2 s
     from etcdpilot.clusterfile.edit import set_member
 
-    cleaned, folder = text, str(path.absolute().parent)
+    cleaned, folder = text, str(folder_of(path))
     for member in wanted.members:
         if member.retire:
             cleaned = set_member(

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.clusterfile import cache
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.permissions import is_trusted, require_trusted
-from etcdpilot.files.reading import read_text
+from etcdpilot.files.reading import folder_of, read_text
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of, open_tunnels
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.bootstrap import with_settled
@@ -218,7 +218,7 @@ def interpret(text: str, path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
     again."""
     from etcdpilot.clusterfile.build import build, warnings_of
 
-    folder = path.absolute().parent
+    folder = folder_of(path)
     try:
         resolved = cache.recall(text, folder) or {}
         wanted, warnings = build(resolved), warnings_of(resolved)
