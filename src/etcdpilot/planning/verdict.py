@@ -29,10 +29,14 @@ def verdict(status: Status, plan: Plan, done: Sequence[Step]) -> ClusterFailed |
     ill = [row for row in rows if row.state != MemberState.VOTING.value or row.errors]
     reasons = [f"{row.name}: {'; '.join(row.errors) or row.state}." for row in ill]
     reasons += [f"Alarm: {alarm}." for alarm in status.alarms]
+    reasons += [
+        f"{each.name} answers with the former cluster ID {each.cluster_id}."
+        for each in status.returned
+    ]
     if status.leader is None:
         reasons.append("No member that answers is the leader.")
     why = "\n".join(reasons)
-    if not ill and not status.alarms:  # an election may be under way
+    if not ill and status.leader is None:  # an election may be under way
         return ClusterFailed(f"{status.name} has no leader after the change.", remedy=DOCTOR)
     if any(expected.state_of(row.name) is MemberState.VOTING for row in ill):
         return ClusterFailed(
