@@ -14,8 +14,6 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.etcd.errors import Compacted, OutOfSpace
-from etcdpilot.model.restoring import can_bump
-from etcdpilot.model.versions import Version
 from tests.etcd_versions import Etcd, all_versions, every_line, usual_lines
 from tests.extent import LONG, QUICK
 from tests.local.changing import EVERY_MOMENT, KILLED
@@ -83,9 +81,7 @@ def test_a_restored_cluster_holds_what_the_snapshot_holds_under_a_new_identity(
     )
     after = cluster.run("status", "-o", "json").document["cluster"]
     assert after["id"] != before["id"]
-    bumps = can_bump(Version.parse(etcd.version))
-    assert (after["revision"] > 1_000_000_000) is bumps
-    assert ("cannot bump" in said) is not bumps
+    assert after["revision"] > 1_000_000_000
     cluster.old_data_is_there()
     assert len(cluster.renamed_data_directories()) == 3 and all(
         each in said for each in cluster.renamed_data_directories()

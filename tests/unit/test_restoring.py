@@ -37,6 +37,7 @@ from etcdpilot.model.restoring import (
     identity_of,
     restore_flags,
 )
+from etcdpilot.model.revisions import RevisionFloor
 from etcdpilot.model.steps import InstallBinaries, MoveDataAside, StartMembers
 from etcdpilot.model.survivors import Survivor, most_advanced
 from etcdpilot.model.versions import Version
@@ -251,7 +252,7 @@ def test_a_recovery_looks_at_the_survivors_unless_the_old_cluster_was_stopped(
     nothing: Any = None
     recovery = QuorumRecovery(RestoreOptions("recover quorum"), None, nothing, nothing)
     monkeypatch.setattr(recovery, "collect", collected := AsyncMock())
-    monkeypatch.setattr(recovering, "settle", MagicMock())
+    monkeypatch.setattr(recovering, "settle_above_all_revisions", AsyncMock())
     monkeypatch.setattr(recovering, "plan", AsyncMock())
     context: Any = SimpleNamespace(state=state)
     if stopped and verb == "restore":
@@ -395,7 +396,9 @@ def test_unusable_copies_of_surviving_members_are_deleted_too(tmp_path: Path) ->
     before = set(state.root.rglob("*"))
     (recovery_folder(state) / "a.db").write_bytes(b"damaged")
     nothing: Any = None
-    SurvivorCollector((), ("a",), plain("abc"), nothing, nothing, state, nothing, 0).discard()
+    SurvivorCollector(
+        (), ("a",), plain("abc"), nothing, nothing, state, nothing, RevisionFloor()
+    ).discard()
     assert set(state.root.rglob("*")) == before
 
 
@@ -428,7 +431,7 @@ async def test_stopped_members_with_a_dot_in_their_names_give_separate_snapshots
         replace(member, name=name) for member, name in zip(wanted.members, stopped, strict=True)
     )
     wanted, state = replace(wanted, members=members), StateFolder(tmp_path)
-    found = SurvivorCollector((), stopped, wanted, hosts, nothing, state, nothing, 0)
+    found = SurvivorCollector((), stopped, wanted, hosts, nothing, state, nothing, RevisionFloor())
     async for _ in found.gather():
         pass
     assert [Path(each.source.path).read_text() for each in found.found] == list(stopped)
@@ -444,7 +447,9 @@ async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapsh
     monkeypatch.setattr(SurvivorCollector, "from_snapshot", from_snapshot)
     nothing: Any = None
     state = StateFolder(tmp_path)
-    found = SurvivorCollector(("a", "b"), (), plain("ab"), nothing, nothing, state, nothing, 0)
+    found = SurvivorCollector(
+        ("a", "b"), (), plain("ab"), nothing, nothing, state, nothing, RevisionFloor()
+    )
     async for _ in found.gather():
         pass
     assert [(each.name, each.index) for each in found.found] == [("a", 10), ("b", 9)]

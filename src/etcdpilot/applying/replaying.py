@@ -3,7 +3,7 @@
 After a crash, the last changes are only in the member's log. So etcd starts once with a copy of the
 data, as the only member of its own cluster, and applies the log. It listens on Unix sockets in a
 private directory, because it requires no certificates. If etcd does not start with the copy, the
-database is used without the log, and the user sees a warning.
+result is the database without the log, which a recovery uses only if the user accepts the loss.
 """
 
 from __future__ import annotations
@@ -18,8 +18,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from etcdpilot.hosts.wal import commit_all
+from etcdpilot.hosts.data import indexes
+from etcdpilot.hosts.wal import commit_all, forget_snapshots_after
+from etcdpilot.hosts.wal_extent import has_all_entries_after
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.observing.causes import words_of
 
 READY_SECONDS = 120.0
 STOP_SECONDS = 60.0
@@ -42,10 +47,8 @@ async def as_snapshot(copy: Path, etcd: Path | None, snapshot: Path) -> tuple[st
     database = copy / "member" / "snap" / "db"
     before = copy.with_name("db.before")
     await asyncio.to_thread(shutil.copyfile, database, before)
-    # Read before etcd starts, because that adds entries of its own.
-    position = await asyncio.to_thread(commit_all, copy / "member" / "wal")
     try:
-        await play_out(copy, etcd)
+        position = await apply_log(copy, etcd)
     except ClusterFailed as error:
         position = (0, 0)
         note = f"{error.what} {error.why} Changes that are only in the write-ahead log of this member are missing."
@@ -53,6 +56,52 @@ async def as_snapshot(copy: Path, etcd: Path | None, snapshot: Path) -> tuple[st
     await asyncio.to_thread(seal, database, snapshot)
     before.unlink()
     return note, position
+
+
+async def apply_log(copy: Path, etcd: Path | None) -> tuple[int, int]:
+    """The term and the index up to which the database goes afterwards. ClusterFailed if etcd has
+    not applied all that it can read of the log."""
+    database = copy / "member" / "snap" / "db"
+    _, applied = progress_of(database)
+    # Read before etcd starts, because that adds entries of its own.
+    term, index = await asyncio.to_thread(commit_all, copy / "member" / "wal")
+    if not index or index < applied:
+        raise ClusterFailed("The write-ahead log is missing, or ends before the database does.")
+    await asyncio.to_thread(drop_later_snapshots, copy, applied)
+    await play_out(copy, etcd)
+    stored_term, reached = progress_of(database)
+    # etcd 3.4 stores no term, and its index moves only with entries that change keys.
+    if stored_term and reached < index:
+        raise ClusterFailed(f"etcd has applied the write-ahead log only up to index {reached}.")
+    return term, index
+
+
+def progress_of(database: Path) -> tuple[int, int]:
+    """The term and the index of the last entry that it contains; zeros if it does not tell."""
+    try:
+        with BoltFile.open(database) as opened:
+            progress = read_progress(opened)
+    except Corrupt:
+        return 0, 0
+    return progress.term, progress.consistent_index
+
+
+def drop_later_snapshots(copy: Path, applied: int) -> None:
+    """etcd does not start with a database that is older than its last .snap file. Without the file,
+    it reads the log from an earlier entry, and skips those that the database has.
+
+    That is complete only if the log has all others, and if there is a database: the keys of a
+    restored cluster were never in its log.
+    """
+    later = [
+        path
+        for path in (copy / "member" / "snap").glob("*.snap")
+        if max(indexes((path.name,)), default=0) > applied
+    ]
+    if later and applied and has_all_entries_after(copy / "member" / "wal", applied):
+        for path in later:
+            path.unlink()
+        forget_snapshots_after(copy / "member" / "wal", applied)  # etcd 3.7 goes by these
 
 
 def seal(database: Path, snapshot: Path) -> None:
@@ -79,7 +128,6 @@ async def play_out(copy: Path, etcd: Path | None) -> None:
         f"--listen-client-urls=unix://{CLIENTS}",
         f"--advertise-client-urls=unix://{CLIENTS}",
         f"--listen-peer-urls=unix://{PEERS}",
-        "--logger=zap",
     ]
     log = copy.with_name("etcd.log")
     with own_process(log) as output, tempfile.TemporaryDirectory(prefix="etcdpilot-") as private:
@@ -89,7 +137,7 @@ async def play_out(copy: Path, etcd: Path | None) -> None:
             stdin=asyncio.subprocess.DEVNULL,
             stdout=output,
             stderr=output,
-            env=ALONE,
+            env=ALONE | {"ETCD_LOGGER": "zap"},  # etcd before 3.4 would refuse the flag
             cwd=private,
         )
         try:
@@ -141,4 +189,5 @@ async def says_version(place: Path) -> bool:
 
 def last_words(log: Path) -> str:
     lines = log.read_text(errors="replace").splitlines()
-    return lines[-1][:500] if lines else "etcd printed no reason."
+    reasons = [line for line in lines if line.startswith("panic: ")] or lines[-1:]
+    return f"{words_of(reasons[0])[:500].rstrip('.')}." if lines else "etcd printed no reason."

@@ -5,7 +5,11 @@ The source and the new identity are recorded in the state directory before the f
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.health import prove
@@ -16,6 +20,7 @@ from etcdpilot.backups.comparing import hash_of_member
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.hosts.interface import Restoration
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.snapshot.raising import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.cluster import HostKind, MemberSpec
 from etcdpilot.model.comparison import is_quick_to_hash
@@ -29,9 +34,16 @@ from etcdpilot.model.restore_steps import (
     ProveRestored,
     SwitchToRestoredCluster,
 )
-from etcdpilot.model.restoring import Restore, restore_flags
+from etcdpilot.model.restoring import Restore, can_bump, restore_flags
 from etcdpilot.observing.members import ask
-from etcdpilot.state.restores import delete_copies, note_former, read_restore, write_restore
+from etcdpilot.state.restores import (
+    delete_copies,
+    note_former,
+    note_revision,
+    read_restore,
+    recovery_folder,
+    write_restore,
+)
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -52,10 +64,30 @@ def record(context: StepContext) -> Restore:
 async def prepare(step: PrepareData, context: StepContext) -> None:
     """On all hosts at once. Members still run, and keep running if this fails."""
     restore = record(context)
-    await gather_all(*(prepare_on(name, restore, context) for name in step.members))
+    async with as_its_tool_needs_it(restore, context) as given:
+        await gather_all(*(prepare_on(name, given, restore.mark, context) for name in step.members))
 
 
-async def prepare_on(name: str, restore: Restore, context: StepContext) -> None:
+@asynccontextmanager
+async def as_its_tool_needs_it(restore: Restore, context: StepContext) -> AsyncIterator[Restore]:
+    """If the restore tool cannot raise the revision, it gets a copy in which that is done."""
+    if not restore.bump or can_bump(context.wanted.version):
+        yield restore
+        return
+    copy = (recovery_folder(context.state) / "raised.snapshot").absolute()
+    try:
+        await asyncio.to_thread(
+            write_raised, Path(restore.source.path), copy, restore.first_revision
+        )
+        source = replace(
+            restore.source, path=str(copy), size=copy.stat().st_size, has_checksum=True
+        )
+        yield replace(restore, source=source, bump=0)
+    finally:
+        copy.unlink(missing_ok=True)
+
+
+async def prepare_on(name: str, restore: Restore, mark: str, context: StepContext) -> None:
     member = context.wanted.member(name)
     peers = tuple(
         (each, context.wanted.member(each).advertise_peer_urls) for each in restore.members
@@ -66,7 +98,7 @@ async def prepare_on(name: str, restore: Restore, context: StepContext) -> None:
         flags=restore_flags(restore, name, peers),
         snapshot=restore.source.path,
         size=restore.source.size,
-        mark=restore.mark,
+        mark=mark,
         user=member.service.user,
     )
     await (await context.hosts.host(name)).prepare_data(restoration)
@@ -91,6 +123,7 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     identity = context.state.identity()
     if identity is not None and identity.formed and identity.token != restore.token:
         note_former(context.state, identity, context.clock.now().isoformat())
+    note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
 
 

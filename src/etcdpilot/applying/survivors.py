@@ -20,12 +20,14 @@ from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import save_to_store
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
 from etcdpilot.model.restoring import RestoreSource
-from etcdpilot.model.survivors import Survivor
+from etcdpilot.model.revisions import RevisionFloor
+from etcdpilot.model.survivors import LogEnd, Survivor, most_advanced
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.restoring import Terms, judge
 from etcdpilot.state.directory import StateFolder
@@ -37,7 +39,7 @@ TERMS = Terms(of_another=True)  # it comes from the member itself
 @dataclass
 class SurvivorCollector:
     """`running` and `stopped`: names of members. `gather` yields progress; the result is in
-    `found`."""
+    `found`, and in `logs` how far the log of each member goes, also if it cannot be used."""
 
     running: tuple[str, ...]
     stopped: tuple[str, ...]
@@ -46,14 +48,16 @@ class SurvivorCollector:
     connection: ClusterConnection
     state: StateFolder
     clock: Clock
-    bump: int
+    floor: RevisionFloor
     found: list[Survivor] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)
+    logs: dict[str, LogEnd] = field(default_factory=dict)
 
     async def gather(self) -> AsyncIterator[str]:
         for name in (*self.running, *self.stopped):
             yield f"copying the data of {name} and applying its log to the copy"
             survivor: Survivor | None = None
+            self.logs[name] = LogEnd()
             try:
                 survivor = await self.from_copy(name)
                 missing = survivor.note
@@ -63,7 +67,8 @@ class SurvivorCollector:
             if missing and name in self.running:
                 yield f"taking a snapshot of {name}, which is running"
                 try:
-                    survivor = await self.from_snapshot(name, missing)
+                    taken = await self.from_snapshot(name, missing)
+                    survivor = most_advanced((taken, survivor or taken))
                 except EtcdpilotError as error:
                     yield f"no snapshot from {name}: {error.what}"
             if survivor is None:
@@ -96,6 +101,8 @@ class SurvivorCollector:
         host = await self.hosts.host(name)
         try:
             await host.copy_data(self.wanted.machine(name).paths.data, folder / "data")
+            log = await asyncio.to_thread(log_end, folder / "data" / "member" / "wal")
+            self.logs[name] = log
             if not (folder / "data" / "member" / "snap" / "db").exists():
                 raise ClusterFailed(
                     f"The database is missing in the data of {name}.",
@@ -104,6 +111,8 @@ class SurvivorCollector:
             note, last = await as_snapshot(folder / "data", await self.etcd_of(name), snapshot)
         finally:
             await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+        if not note and (not log.is_certain or last < (log.term, log.index)):
+            note = f"Its write-ahead log is damaged after raft index {last[1]}."
         return await self.survivor(name, snapshot, last, note)
 
     async def etcd_of(self, name: str) -> Path | None:
@@ -121,14 +130,16 @@ class SurvivorCollector:
     async def survivor(self, name: str, path: Path, last: tuple[int, int], note: str) -> Survivor:
         """`last`: the term and the index of the last entry in its log; zeros if it was not
         applied."""
-        source, applied = await asyncio.to_thread(looked_at, path, f"the data of {name}", self.bump)
+        source, applied = await asyncio.to_thread(
+            looked_at, path, f"the data of {name}", self.floor
+        )
         term, index = last if any(last) else applied
         return Survivor(name, name in self.running, term, index, source, note)
 
 
-def looked_at(path: Path, name: str, bump: int) -> tuple[RestoreSource, tuple[int, int]]:
+def looked_at(path: Path, name: str, floor: RevisionFloor) -> tuple[RestoreSource, tuple[int, int]]:
     """With the term and the index of the last entry that the database contains."""
-    source = judge(path, name, TERMS, bump)
+    source = judge(path, name, TERMS, floor)
     with BoltFile.open(path) as database:
         progress = read_progress(database)
         return source, (progress.term, progress.consistent_index)

@@ -35,6 +35,11 @@ if TYPE_CHECKING:
     default=None,
     help="Remaining member whose data is used.  [default: the one with the newest data]",
 )
+@click.option(
+    "--accept-data-loss",
+    is_flag=True,
+    help="Continue although the WAL of a remaining member has writes that cannot be recovered.",
+)
 @KEEP_REVISIONS
 @CONFIRMED
 @MEANT
@@ -45,6 +50,7 @@ def quorum(
     state: str | None,
     lost: tuple[str, ...],
     member: str | None,
+    accept_data_loss: bool,
     keep_revisions: bool,
     yes: bool,
     meant: str | None,
@@ -59,7 +65,7 @@ def quorum(
     from etcdpilot.workflows.recovering import RestoreOptions
     from etcdpilot.workflows.restore import RECOVER_QUORUM
 
-    options = RestoreOptions(RECOVER_QUORUM, lost, keep_revisions)
+    options = RestoreOptions(RECOVER_QUORUM, lost, keep_revisions, accept_data_loss)
     asyncio.run(
         recover(select_cluster(file, state), options, Consent(yes, meant), member, events=events)
     )

@@ -250,10 +250,12 @@ def after_text(chosen: SelectedCluster) -> str:
     others = "Restart programs that watch keys, so that they read them again."
     if restore is not None and restore.bump:
         others = (
-            "Revisions were raised, so that programs that watch keys notice the restore. Restart those that do not notice it, "
-            "such as APISIX."
+            f"The revision was raised to {restore.first_revision}, so that programs that watch keys notice the restore. "
+            "Restart those that do not notice it, such as APISIX."
         )
     lines = ["", f"{chosen.wanted.name} is restored and verified."]
+    if restore is not None:
+        lines += [f"! {clean(each)}" for each in restore.source.accepted_loss]
     if restore is not None and restore.kept:
         lines.append("The data from before was kept on the hosts:")
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]

@@ -12,9 +12,11 @@ import threading
 from collections.abc import Callable
 from pathlib import Path
 
-# The log and the database. `0.tmp`, which etcd allocates in advance, is empty.
+# The log and the database, also one that the leader has sent and that is not in its place yet.
+# `0.tmp`, which etcd allocates in advance, is empty.
 KEPT = re.compile(
-    r"member/(?:wal/[0-9a-f]{16}-[0-9a-f]{16}\.wal|snap/(?:db|[0-9a-f]{16}-[0-9a-f]{16}\.snap))"
+    r"member/(?:wal/[0-9a-f]{16}-[0-9a-f]{16}\.wal|snap/(?:db|[0-9a-f]{16}-[0-9a-f]{16}\.snap"
+    r"|[0-9a-f]{16}\.snap\.db))"
 )
 PIECE = 1 << 20
 

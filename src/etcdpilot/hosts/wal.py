@@ -44,9 +44,8 @@ def is_blank(head: bytes) -> bool:
     )
 
 
-def records(head: bytes) -> Iterator[tuple[int, bytes]]:
+def records(head: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
     """Each complete record at the beginning of a WAL file, with the offset after its padding."""
-    at = 0
     while at + 8 <= len(head):
         frame = int.from_bytes(head[at : at + 8], "little")
         size, padding = frame & 0x00FF_FFFF_FFFF_FFFF, (frame >> 56) & 0x7
@@ -75,24 +74,42 @@ def commit_all(directory: Path) -> tuple[int, int]:
         last_entry, position = log.last_entry, max(position, log.position)
         if last_entry:
             break
-    if last_entry <= tail.committed:
+    if not last_entry:
         return position
-    data = b"".join(
-        (b"\x08", encoded(tail.term), b"\x10", encoded(tail.vote), b"\x18", encoded(last_entry))
-    )
-    checksum = extend(tail.checksum, data)
+    committed = encoded(max(last_entry, tail.committed))
+    data = b"".join((b"\x08", encoded(tail.term), b"\x10", encoded(tail.vote), b"\x18", committed))
+    size = files[-1].stat().st_size
+    with files[-1].open("r+b") as file:
+        file.truncate(tail.end)  # what follows was not written completely, or is damaged
+        file.seek(tail.end)
+        file.write(framed(STATE, extend(tail.checksum, data), data))
+        file.truncate(max(size, file.tell() + 8))
+    return position
+
+
+def forget_snapshots_after(directory: Path, index: int) -> None:
+    """Remove the records of later snapshots from the log of a copied data directory. Only intact
+    records are written again, each with a new checksum, which continues that of the one before."""
+    checksum: int | None = None
+    for path in sorted(directory.glob("*.wal")):
+        content, kept = path.read_bytes(), []
+        for _, record in records(content[: read_log(content).end]):
+            kind, data = number(record, 1), numbers_and_texts(record).get(3, b"")
+            assert isinstance(data, bytes)
+            if kind == SNAPSHOT and number(data, 1) > index:
+                continue
+            checksum = number(record, 2) if checksum is None else extend(checksum, data)
+            kept.append(framed(kind, checksum, data))
+        path.write_bytes(b"".join(kept))
+
+
+def framed(kind: int, checksum: int, data: bytes) -> bytes:
     record = b"".join(
-        (b"\x08", encoded(STATE), b"\x10", encoded(checksum), b"\x1a", encoded(len(data)), data)
+        (b"\x08", encoded(kind), b"\x10", encoded(checksum), b"\x1a", encoded(len(data)), data)
     )
     padding = -len(record) % 8
     frame = len(record) | (0x80 | padding) << 56 if padding else len(record)
-    size = files[-1].stat().st_size
-    with files[-1].open("r+b") as file:
-        file.truncate(tail.end)  # what follows was not written completely; etcd cuts it off as well
-        file.seek(tail.end)
-        file.write(frame.to_bytes(8, "little") + record + bytes(padding))
-        file.truncate(max(size, file.tell() + 8))
-    return position
+    return frame.to_bytes(8, "little") + record + bytes(padding)
 
 
 @dataclass(slots=True)
@@ -104,6 +121,7 @@ class WalSummary:
     """
 
     last_entry: int = 0
+    unbroken_from: int = 0  # no entry is missing between this one and the last
     position: tuple[int, int] = (0, 0)
     term: int = 0
     vote: int = 0
@@ -127,7 +145,10 @@ def read_log(content: bytes) -> WalSummary:
             log.checksum = checksum
         log.end = end
         if kind == ENTRY:
-            log.last_entry = number(data, 3)
+            index = number(data, 3)
+            if not log.unbroken_from <= index <= log.last_entry + 1 or not log.last_entry:
+                log.unbroken_from = index
+            log.last_entry = index
             log.position = (number(data, 2), log.last_entry)
         elif kind == SNAPSHOT:
             log.position = max(log.position, (number(data, 2), number(data, 1)))

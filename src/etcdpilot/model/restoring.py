@@ -15,10 +15,6 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.versions import Version
 
-# Clients that watch must not see the same revision twice. It is unknown how many changes the old
-# cluster made after the snapshot, but they are certainly fewer than this.
-BUMP = 1_000_000_000
-
 V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
 V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. Back up the v2 keys separately."
 
@@ -98,6 +94,15 @@ class RestoreSource:
     auth_enabled: bool = False
     etcd: str = ""  # the newest version that may have written it, such as `3.6.0`, or empty
     programs: Programs = Programs()
+    seen: int = 0  # the highest revision that the cluster is known to have reached
+    bump: int = 0  # what takes the revision of its last record above that; 0 to keep it
+    accepted_loss: tuple[str, ...] = ()  # what it lacks of the logs of survivors, in sentences
+
+    def revision_after(self, bump: int) -> int:
+        """At which a cluster begins that is restored with this bump."""
+        if not bump:
+            return self.revision
+        return self.keys_hash.revision if self.keys_hash else bump
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +114,7 @@ class Restore:
     token: str
     cluster_id: str  # hex
     member_ids: tuple[tuple[str, str], ...]  # of the members it begins with
-    bump: int  # added to the revision, 0 where this etcd cannot
+    bump: int  # added to the revision; 0 to keep it
     lost: tuple[str, ...] = ()  # members whose machines were confirmed to be gone
     started: bool = False  # every member answered as the new cluster
     done: bool = False
@@ -123,6 +128,10 @@ class Restore:
     def mark(self) -> str:
         """Identifies the data of this restore."""
         return f"{self.source.sha256} {self.cluster_id} {self.bump}"
+
+    @property
+    def first_revision(self) -> int:
+        return self.source.revision_after(self.bump)
 
     def is_of(self, sha256: str) -> bool:
         return self.source.sha256 == sha256

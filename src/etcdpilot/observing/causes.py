@@ -33,6 +33,7 @@ NEW_TOKEN = (
 )
 APPLY = "Run `etcdpilot apply`: it writes the right files."
 REPLACE = "Replace the member with an empty one: `etcdpilot member replace NAME`."
+WITHOUT_QUORUM = "If the others have no quorum: `etcdpilot recover quorum`."
 OPTIONS = "Correct `etcd.options` in the cluster file, then run `etcdpilot apply`."
 
 CAUSES: tuple[Cause, ...] = tuple(
@@ -223,6 +224,16 @@ CAUSES: tuple[Cause, ...] = tuple(
             r"walpb: crc mismatch|invalid database|cannot use none as id",
             "its data is damaged; replace the member with an empty one",
             REPLACE,
+        ),
+        (
+            r"freepages: failed to get all reachable pages|Page expected to be|bbolt\.\(\*DB\)\.freepages",
+            "its database is damaged",
+            f"{REPLACE} {WITHOUT_QUORUM}",
+        ),
+        (
+            r"failed to recover v3 backend from snapshot|snapshot file doesn't exist",
+            "its database is damaged: it is older than its last raft snapshot",
+            f"{REPLACE} {WITHOUT_QUORUM}",
         ),
         (
             r"etcdpilot (?:does not let \S+ start|keeps \S+ from starting): (.+?)(?:\. Without its own data|$)",

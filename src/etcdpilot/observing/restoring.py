@@ -22,6 +22,7 @@ from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manife
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.restoring import Programs, RestoreSource
+from etcdpilot.model.revisions import BUMP, RevisionFloor
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,29 +36,31 @@ class Terms:
     of_another: bool = False  # confirmed: it may be of another cluster
 
 
-async def judged_source(path: Path, name: str, terms: Terms, bump: int) -> RestoreSource:
+async def judged_source(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
     """Refused if it is not an intact snapshot of this cluster. SpecError if the file is missing."""
     if not path.is_file():
         raise SpecError(
             f"The snapshot {name} does not exist.",
             remedy="To see all backups:\n    etcdpilot backup list",
         )
-    return await asyncio.to_thread(judge, path, name, terms, bump)
+    return await asyncio.to_thread(judge, path, name, terms, floor)
 
 
-def judge(path: Path, name: str, terms: Terms, bump: int) -> RestoreSource:
+def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
     verdict = verify(path, Expected(manifest=terms.manifest))
     require_sound(verdict, name, terms)
+    assert verdict.snapshot is not None
+    seen = floor.highest(verdict.snapshot.current_revision)
     try:
         with BoltFile.open(path) as database:
             tables = read_tables(database)
             live = live_names(database)
-            keys = keys_after_restore(database, live, bump)
+            bump = seen + BUMP - (last_revision(database) or 0) if floor.raises else 0
+            keys = keys_after_restore(database, live, bump, by_etcd=floor.by_etcd)
             programs = find_programs(live)
     except Corrupt as wrong:
         raise damaged(name, str(wrong)) from None
     require_same_cluster(tables, name, terms)
-    assert verdict.snapshot is not None
     progress = tables.progress
     return RestoreSource(
         path=str(path.absolute()),
@@ -71,6 +74,8 @@ def judge(path: Path, name: str, terms: Terms, bump: int) -> RestoreSource:
         auth_enabled=tables.auth_enabled,
         etcd=progress.storage_version or progress.cluster_version,
         programs=programs,
+        seen=seen,
+        bump=bump,
     )
 
 
@@ -162,13 +167,13 @@ def find_programs(live: Mapping[bytes, bytes]) -> Programs:
 
 
 def keys_after_restore(
-    database: BoltFile, live: Mapping[bytes, bytes], bump: int
+    database: BoltFile, live: Mapping[bytes, bytes], bump: int, *, by_etcd: bool = True
 ) -> KeysHash | None:
     """The hash that a restored member will return, computed from the snapshot. None if unknown.
 
     To bump the revision, etcd's tool adds one empty record with the new revision, and marks that
     revision as compacted. So the restored member keeps only the newest record of each live key, and
-    the empty one.
+    the empty one. If not `by_etcd`, `libs.snapshot.raising` does it.
     """
     if not bump:
         return hash_of_keys(database)
@@ -176,7 +181,8 @@ def keys_after_restore(
     if newest is None:
         return None
     name = REVISION.pack(newest + bump, b"_", 0)
-    return KeysHash(extend(hash_of_living(database, live), name), newest + bump, newest + bump)
+    compacted = newest + bump if by_etcd else newest + bump - 1
+    return KeysHash(extend(hash_of_living(database, live), name), newest + bump, compacted)
 
 
 def hash_of_living(database: BoltFile, live: Mapping[bytes, bytes]) -> int:

@@ -291,11 +291,11 @@ def warnings(inputs: RestoreInput) -> Iterator[str]:
             f"The cluster continues without {listed(restore.lost)}. When you have a new machine:\n"
             f"      etcdpilot member replace {restore.lost[0]} HOST"
         )
+    yield from source.accepted_loss
     if not restore.bump:
         yield (
-            f"etcd {inputs.wanted.version or 'of this cluster'} cannot bump the revision in a restore (3.4.27, 3.5.10 "
-            "and 3.6 can), so the revision decreases. A client that has watched later revisions gets no "
-            "events until the cluster reaches them again. "
+            f"The revision is not raised: the cluster continues at revision {source.revision}. A client that has "
+            "watched later revisions gets no events until the cluster reaches them again. "
             "Restart every client that watches: kube-apiserver, controllers, Patroni, APISIX"
         )
     if source.alarms:

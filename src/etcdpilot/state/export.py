@@ -32,7 +32,7 @@ from etcdpilot.state.directory import (
     MACHINES,
     StateFolder,
 )
-from etcdpilot.state.restores import former_in, token_hash
+from etcdpilot.state.restores import REVISION, former_in, token_hash
 from etcdpilot.state.rotation import ROTATION
 from etcdpilot.state.users import LOGINS, PASSWORDS
 
@@ -45,7 +45,7 @@ ROUNDS, BLOCKS = 1 << 17, 8
 LARGEST = 64 * 1024 * 1024
 # The only files that an import writes.
 KEPT = re.compile(
-    rf"{IDENTITY}|{ISSUED}|{ADDRESSES}|{BOOTSTRAP}|{LAST_RUNS}|{LEFT}|{MACHINES}|{CONTROLLER}|{FORMER}|ca\.crt|client\.(crt|key)|journal\.jsonl"
+    rf"{IDENTITY}|{ISSUED}|{ADDRESSES}|{BOOTSTRAP}|{LAST_RUNS}|{LEFT}|{MACHINES}|{CONTROLLER}|{FORMER}|{REVISION}|ca\.crt|client\.(crt|key)|journal\.jsonl"
     rf"|authorities/(next/|retired/)?[\w.-]+\.(crt|key)|{ROTATION}|{CLIENTS}|{REQUESTS}|{LOGINS}|{PASSWORDS}/[^/]+"
 )
 

@@ -17,6 +17,7 @@ from etcdpilot.model.restoring import Former, Restore
 from etcdpilot.state.directory import FORMER, Identity, StateFolder
 
 RESTORE = "restore.json"
+REVISION = "revision.json"
 RECOVERY = "recovery"
 FETCHED = "restoring.db"  # a snapshot from a store, until its restore is complete
 
@@ -102,6 +103,27 @@ def note_former(state: StateFolder, identity: Identity, until: str) -> None:
         return
     former = (*before, Former(identity.cluster_id, token_hash(identity.token), until))
     write_json(state.root / FORMER, encode(former))
+
+
+def read_revision(state: StateFolder) -> int | None:
+    """The highest revision that the cluster had reached at its last restore, or has begun with.
+    None if it is not recorded, or damaged."""
+    try:
+        return int(json.loads((state.root / REVISION).read_bytes())["highest"])
+    except (FileNotFoundError, ValueError, KeyError, TypeError):
+        return None
+
+
+def note_revision(state: StateFolder, restore: Restore) -> None:
+    """Recorded before a restored member can answer a client."""
+    highest = max(read_revision(state) or 0, restore.source.seen, restore.first_revision)
+    write_json(state.root / REVISION, {"highest": highest})
+
+
+def has_switched(state: StateFolder, restore: Restore) -> bool:
+    """Whether the cluster has, or had, the identity of this restore."""
+    identity = state.identity()
+    return restore.started or (identity is not None and identity.token == restore.token)
 
 
 def token_hash(token: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+import shlex
 import shutil
 import signal
 from dataclasses import dataclass, replace
@@ -12,19 +13,18 @@ from etcdpilot.applying.survivors import SurvivorCollector
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.errors import ClusterFailed, SpecError
+from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.restore_steps import PrepareData
 from etcdpilot.model.restoring import (
-    BUMP,
     DEFAULT_QUOTA,
     Restore,
     Restored,
     RestoreSource,
-    can_bump,
     identity_of,
 )
-from etcdpilot.model.survivors import Survivor, most_advanced
+from etcdpilot.model.revisions import BUMP
+from etcdpilot.model.survivors import Survivor, losses, most_advanced
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.comparing import Comparison, compared
 from etcdpilot.observing.recorded_state import remember
@@ -33,9 +33,10 @@ from etcdpilot.planning.recovering import find_survivors, quorum_refusals
 from etcdpilot.planning.restoring import restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.restores import read_former, unfinished, write_restore
+from etcdpilot.state.restores import has_switched, read_former, unfinished, write_restore
 from etcdpilot.workflows import opening, operations
 from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.revisions import present_floor, recorded_floor
 
 CLUSTER_FILE = "cluster.yaml"
 
@@ -47,6 +48,7 @@ class RestoreOptions:
     verb: str = "restore"
     lost: tuple[str, ...] = ()
     keep_revisions: bool = False
+    accept_data_loss: bool = False
 
 
 def clusters_of(state: StateFolder) -> tuple[str, ...]:
@@ -56,8 +58,29 @@ def clusters_of(state: StateFolder) -> tuple[str, ...]:
     return known_clusters(present, (each.cluster_id for each in read_former(state)))
 
 
-def bump_of(wanted: ClusterSpec, options: RestoreOptions) -> int:
-    return BUMP if can_bump(wanted.version) and not options.keep_revisions else 0
+async def settle_above_all_revisions(
+    context: ClusterContext, source: RestoreSource | None, options: RestoreOptions
+) -> Restore:
+    """Like `settle`. The snapshot of an interrupted restore is read again if its revision does not
+    fit any more: the cluster may have gone on, or have started with it under another identity."""
+    restore = settle(context, source, options)
+    if source is not None or restore.started or not restore.bump:
+        return restore
+    raises, before = not options.keep_revisions, restore.source
+    if raises and has_switched(context.state, restore):
+        return restore
+    floor = await present_floor(context, raises=raises)
+    if raises and is_far_above(restore, floor.highest(before.revision)):
+        return restore
+    await require_unchanged(before)
+    terms = Terms(without_checksum=not before.has_checksum)
+    again = await judged_source(Path(before.path), before.name, terms, floor)
+    return settle(context, replace(again, accepted_loss=before.accepted_loss), options)
+
+
+def is_far_above(restore: Restore, seen: int) -> bool:
+    """Whether the larger part of its reserve is left. Then its prepared data can still be used."""
+    return restore.first_revision > seen + BUMP // 2
 
 
 def settle(
@@ -80,26 +103,31 @@ def settle(
             staying_names = context.wanted.names - set(options.lost)
             ids = tuple(each for each in before.member_ids if each[0] in staying_names)
             return replace(before, member_ids=ids, lost=options.lost or before.lost)
-        source = before.source
+        source = replace(before.source, bump=before.bump)
     lost = options.lost or (
         before.lost if before is not None and before.is_of(source.sha256) else ()
     )
     require_known(context.wanted, lost)
     members = staying(context.wanted, lost)
-    bump = bump_of(context.wanted, options)
     if (
         before is not None
         and before.is_of(source.sha256)
-        and before.bump == bump
+        and bool(before.bump) == bool(source.bump)
+        and (
+            not before.bump
+            or has_switched(context.state, before)
+            or is_far_above(before, source.seen)
+        )
         and before.lost == lost
     ):
         cluster, ids = identity_of(members, before.token)
         if (cluster, ids) == (before.cluster_id, before.member_ids):
-            return replace(before, source=source)  # the file may have been moved
+            moved = replace(before.source, path=source.path, name=source.name)
+            return replace(before, source=moved)
     token = f"{context.wanted.name}-{secrets.token_hex(16)}"
     cluster, ids = identity_of(members, token)
     kept = before.kept if before is not None else ()
-    return Restore(options.verb, source, token, cluster, ids, bump, lost, kept=kept)
+    return Restore(options.verb, source, token, cluster, ids, source.bump, lost, kept=kept)
 
 
 def staying(wanted: ClusterSpec, lost: tuple[str, ...]) -> tuple[Restored, ...]:
@@ -152,7 +180,6 @@ async def look_for_survivors(context: ClusterContext, options: RestoreOptions) -
     if refusals := tuple(quorum_refusals(inputs, options.lost)):
         raise refusals[0].error
     found = find_survivors(inputs, options.lost)
-    bump = bump_of(context.wanted, options)
     return SurvivorCollector(
         found.running,
         found.stopped,
@@ -161,7 +188,7 @@ async def look_for_survivors(context: ClusterContext, options: RestoreOptions) -
         context.connection,
         context.state,
         context.clock,
-        bump,
+        recorded_floor(context, raises=not options.keep_revisions),
     )
 
 
@@ -182,6 +209,28 @@ def chosen_of(gathering: SurvivorCollector, named: str | None) -> Survivor:
     raise SpecError(
         f"No data could be read from {named}.",
         remedy=f"Survivors: {', '.join(each.name for each in found)}.",
+    )
+
+
+def accepted_loss(
+    gathering: SurvivorCollector, chosen: Survivor, named: str | None, options: RestoreOptions
+) -> tuple[str, ...]:
+    """What the logs of the survivors hold, and the chosen data does not. Refused unless the user
+    has accepted that. Whoever names a member has decided against the logs of the others."""
+    logs = {name: log for name, log in gathering.logs.items() if named in (None, name)}
+    lost = tuple(losses(chosen, logs))
+    if not lost or options.accept_data_loss:
+        return lost
+    words = [word for name in options.lost for word in ("--lost", name)]
+    words += ["--member", named] if named else []
+    words += ["--keep-revisions"] if options.keep_revisions else []
+    raise Refused(
+        "The recovery would lose writes that may have been acknowledged. Nothing was changed.",
+        why="\n".join(lost),
+        remedy="If the cause above can be removed, such as a full disk on this machine, do that and run this again.\n"
+        f"A backup is better if its revision is above {chosen.source.revision}:\n    etcdpilot backup list\n"
+        "To recover without these writes, which then remain only in the renamed data:\n"
+        f"    etcdpilot {options.verb} {shlex.join((*words, '--accept-data-loss'))}",
     )
 
 
@@ -220,7 +269,7 @@ async def drill(
             async with opening.open_cluster(wanted, folder) as context:
                 restore = settle(
                     context,
-                    await judged_source(path, name, terms, bump_of(wanted, RestoreOptions())),
+                    await judged_source(path, name, terms, recorded_floor(context, raises=True)),
                     RestoreOptions(),
                 )
                 agreed = await plan(context, restore)

@@ -13,6 +13,7 @@ from etcdpilot.state.restores import begun, keep_fetched, unfinished, write_rest
 from etcdpilot.workflows import recovering
 from etcdpilot.workflows.execute import Change, Planner
 from etcdpilot.workflows.recovering import RestoreOptions
+from etcdpilot.workflows.revisions import present_floor
 
 if TYPE_CHECKING:
     from etcdpilot.applying.survivors import SurvivorCollector
@@ -51,11 +52,13 @@ class SnapshotRestore:
 
     async def plan(self, context: ClusterContext) -> Plan:
         if self.snapshot is not None and self.source is None:
-            bump = recovering.bump_of(context.wanted, self.options)
+            floor = await present_floor(context, raises=not self.options.keep_revisions)
             self.source = await judged_source(
-                self.snapshot.path, self.snapshot.name, self.snapshot.terms, bump
+                self.snapshot.path, self.snapshot.name, self.snapshot.terms, floor
             )
-        self.restore = recovering.settle(context, self.source, self.options)
+        self.restore = await recovering.settle_above_all_revisions(
+            context, self.source, self.options
+        )
         return await recovering.plan(context, self.restore)
 
     def record(self, context: ClusterContext) -> None:
@@ -63,7 +66,7 @@ class SnapshotRestore:
         if (
             self.snapshot is not None
             and self.snapshot.fetched
-            and self.restore.source == self.source
+            and self.restore.source.path == str(self.snapshot.path.absolute())
         ):
             kept = keep_fetched(context.state, self.snapshot.path)
             self.source = replace(self.restore.source, path=str(kept))
@@ -97,7 +100,9 @@ class QuorumRecovery:
     async def plan(self, context: ClusterContext) -> Plan:
         if self.source is None and not await self.continues(context):
             await self.collect(context)
-        self.restore = recovering.settle(context, self.source, self.options)
+        self.restore = await recovering.settle_above_all_revisions(
+            context, self.source, self.options
+        )
         return await recovering.plan(context, self.restore)
 
     async def continues(self, context: ClusterContext) -> bool:
@@ -119,7 +124,8 @@ class QuorumRecovery:
             self.report(doing)
         chosen = recovering.chosen_of(self.gathering, self.member)
         self.show(self.gathering.found, chosen, self.gathering.failed)
-        self.source = chosen.source
+        lost = recovering.accepted_loss(self.gathering, chosen, self.member, self.options)
+        self.source = replace(chosen.source, accepted_loss=lost)
 
     def record(self, context: ClusterContext) -> None:
         assert self.restore is not None

@@ -1,0 +1,43 @@
+"""The revision at which a restored cluster begins.
+
+A client that watches continues after the last revision that it has seen. If the restored cluster
+had that revision too, the client would miss changes without an error. So the cluster begins above
+all revisions of its earlier identities, and marks those as compacted.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+from etcdpilot.libs.values import dataclass
+
+# For the changes after the highest known revision, which cannot be counted.
+BUMP = 1_000_000_000
+
+# More than etcd can write. Revisions stay below 10^14 until 2056: Lua, and so APISIX, writes larger
+# numbers with an exponent.
+REVISIONS_PER_SECOND, EPOCH = 100_000, datetime(2025, 1, 1, tzinfo=UTC)
+
+
+@dataclass(frozen=True, slots=True)
+class RevisionFloor:
+    """What is known of the revisions that clients can have seen.
+
+    `unrecorded_restores`: those of earlier releases of etcdpilot. Each has added up to BUMP.
+    `raises`: False if the user keeps the revision of the snapshot.
+    `by_etcd`: whether the restore tool of the cluster's release can raise it.
+    """
+
+    seen: int = 0
+    unrecorded_restores: int = 0
+    raises: bool = True
+    by_etcd: bool = True
+
+    def highest(self, of_snapshot: int) -> int:
+        return max(self.seen, of_snapshot + self.unrecorded_restores * BUMP)
+
+
+def revision_by_clock(now: datetime) -> int:
+    """A bound for a cluster that cannot be asked. It needs no record, which may be lost or out of
+    date, and grows faster than the revision of any cluster."""
+    return int((now - EPOCH).total_seconds() * REVISIONS_PER_SECOND)

@@ -1,0 +1,42 @@
+"""Finds out, before a restore, which revisions the clients of a cluster can have seen."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.backups.source import statuses_of
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.restoring import can_bump
+from etcdpilot.model.revisions import RevisionFloor, revision_by_clock
+from etcdpilot.state.restores import has_switched, read_former, read_restore, read_revision
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.opening import ClusterContext
+
+
+def recorded_floor(context: ClusterContext, *, raises: bool) -> RevisionFloor:
+    """From the state directory. Enough if the snapshot is the present data of a member."""
+    state = context.state
+    recorded, last = read_revision(state), read_restore(state)
+    seen = [recorded or 0]
+    if last is not None:
+        seen += [last.source.seen, last.first_revision if has_switched(state, last) else 0]
+    unrecorded = len(read_former(state)) if recorded is None else 0
+    return RevisionFloor(max(seen), unrecorded, raises, can_bump(context.wanted.version))
+
+
+async def present_floor(context: ClusterContext, *, raises: bool) -> RevisionFloor:
+    """With the revision of the members, which they tell also without a quorum."""
+    floor = recorded_floor(context, raises=raises)
+    statuses = await statuses_of(context.connection) if await context.connection.listening() else {}
+    revisions = [
+        status.value.revision
+        for status in statuses.values()
+        if isinstance(status, Known)
+        and as_hex(status.value.cluster_id) == context.identity.cluster_id
+        and not status.value.is_learner
+    ]
+    present = max(revisions, default=revision_by_clock(context.clock.now()))
+    return replace(floor, seen=max(floor.seen, present))
