@@ -15,6 +15,7 @@ from etcdpilot.applying.client_files import (
     issued_certificate,
     make_directory_for,
     owner_of,
+    read_regular,
     write_files,
 )
 from etcdpilot.files.writing import Owner
@@ -28,8 +29,10 @@ from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.recorded_state import IssuedClient
 from etcdpilot.rendering.certificate_files import client_authority
+from etcdpilot.rendering.consumer_trust import certificates_of_others, known_of
 from etcdpilot.state.clients import issued_clients, issued_to, note_client
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.rotation import all_authorities
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -79,6 +82,7 @@ def issue_client(
     options = with_kept_subject(options, before)
     owner = options.owner or owner_of(before)
     replaced = issued_certificate(before, options.certificate)
+    others = other_authorities(options, state, renews=before is not None)
     issued = issue(signer(wanted, state), specification(wanted, options), now)
     facts = read_certificate(issued.certificate_pem)
     client = IssuedClient(
@@ -98,7 +102,7 @@ def issue_client(
         make_directory_for(options.directory, options.owner)
         files = (
             NewFile(options.key.name, issued.key_pem, 0o600),
-            NewFile(options.trusted.name, state.client_ca.read_bytes(), 0o644),
+            NewFile(options.trusted.name, state.client_ca.read_bytes() + others, 0o644),
             NewFile(options.certificate.name, issued.certificate_pem, 0o644),
         )
         write_files(options.directory, files, options.owner, owner)
@@ -196,6 +200,26 @@ def signer(wanted: ClusterSpec, state: StateFolder):  # type: ignore[no-untyped-
             why=f"Its key is not in {state.root}.",
             remedy="Create the cluster first (etcdpilot apply), or pass its state directory with --state DIR.",
         ) from None
+
+
+def other_authorities(options: ClientOptions, state: StateFolder, *, renews: bool) -> bytes:
+    """The CAs of others in the client's `ca.crt`, which a renewal keeps. Refused for a new client,
+    because the file belongs to somebody else."""
+    try:
+        there = read_regular(options.trusted).decode(errors="surrogateescape")
+    except OSError:
+        return b""
+    ever = (text for _, text in all_authorities(state.root))
+    others = certificates_of_others(there, known_of(ever))
+    if renews:
+        return others.encode()
+    if others and not options.force:
+        raise Refused(
+            f"{options.trusted} already exists.",
+            why="It has CAs that are not those of this cluster, so it is not overwritten.",
+            remedy="Choose another directory, or pass --force.",
+        )
+    return b""
 
 
 def require_free(options: ClientOptions, before: IssuedClient | None) -> None:

@@ -11,16 +11,18 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.certificates import files_of
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.consumer_steps import UpdateConsumer
-from etcdpilot.model.consumers import ConsumerSpec
-from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec
+from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.files import FileToWrite, LeafCertificate
-from etcdpilot.observing.consumer_files import read_template
-from etcdpilot.observing.files import certificates
+from etcdpilot.observing.consumer_files import look_at_files, read_template
 from etcdpilot.rendering.consumer_commands import check_command, reload_command, stopped_command
-from etcdpilot.rendering.consumer_files import password_user
+from etcdpilot.rendering.consumer_copies import copy_of, is_of_user, new_record
+from etcdpilot.rendering.consumer_files import known_authorities, password_user, trust_file
 from etcdpilot.rendering.consumer_settings import from_template, with_settings
+from etcdpilot.rendering.consumer_trust import combined_text
 from etcdpilot.rendering.consumers import ClientAccess
 from etcdpilot.state.clients import forget_clients
+from etcdpilot.state.rotation import all_authorities
 from etcdpilot.state.users import provide_password
 
 if TYPE_CHECKING:
@@ -39,12 +41,19 @@ async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[st
     files = await asyncio.to_thread(files_of, step.files, context, {})
     context.recorded = replace(context.recorded, key_hashes=context.state.key_hashes())
     async with open_consumer(consumer) as host:
-        replaced = await replaced_certificates(step, host)
-        settings = await read_settings_file(consumer, host)
+        observed = await look_at_files(consumer, host)
+        files = [with_other_authorities(file, step, consumer, observed, context) for file in files]
+        replaced = replaced_certificates(step, observed)
+        there = observed.file(consumer.file)
+        settings = there.text if there else ""
         access = access_in(step, consumer, context)
         changed = tuple(changed_settings(access, consumer, settings))
         waiting = FileToWrite(consumer.waiting, 0o644, "", WAITING)
-        await host.write([*([waiting] if step.reloads else []), *files, *changed])
+        new = (*files, *changed)
+        of_user = (file.path for file in new if is_of_user(file.path, consumer, observed))
+        await host.keep_copies({path: copy_of(path) for path in of_user})
+        record = new_record(new, consumer, observed)
+        await host.write([*([waiting] if step.reloads else []), record, *new])
         forget_clients(context.state.root, replaced)
         if not step.reloads:
             return
@@ -61,11 +70,36 @@ async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[st
         await host.remove(consumer.waiting)
 
 
-async def replaced_certificates(step: UpdateConsumer, host: ConsumerHost) -> frozenset[str]:
+def with_other_authorities(
+    file: FileToWrite,
+    step: UpdateConsumer,
+    consumer: ConsumerSpec,
+    observed: ConsumerObservation,
+    context: StepContext,
+) -> FileToWrite:
+    """The combined file gets the CAs of others as they are now. Any other file of CAs must still
+    be free of them: StalePlanError otherwise."""
+    if file.path != step.paths[0]:
+        return file
+    # An earlier step of a rotation may have created an authority.
+    recorded = replace(context.recorded, all_authorities=all_authorities(context.state.root))
+    known = known_authorities(context.wanted, recorded)
+    if file.path == consumer.combined:
+        text = combined_text(consumer, observed, file.data.decode(), known)
+        return replace(file, data=text.encode())
+    if trust_file(file.path, consumer, observed, known) != file.path:
+        raise StalePlanError(
+            f"The CAs that {consumer.title} trusts have changed since the plan was made.",
+            why=f"{file.path} was not replaced.",
+            remedy="Run the same command again.",
+        )
+    return file
+
+
+def replaced_certificates(step: UpdateConsumer, observed: ConsumerObservation) -> frozenset[str]:
     """Fingerprints of present certificates. One of them may come from `pki client`."""
-    paths = tuple(file.path for file in step.files if isinstance(file.content, LeafCertificate))
-    found = certificates(await host.look(paths, paths)) if paths else ()
-    return frozenset(facts.fingerprint for _, facts in found)
+    paths = (file.path for file in step.files if isinstance(file.content, LeafCertificate))
+    return frozenset(facts.fingerprint for path in paths if (facts := observed.certificate(path)))
 
 
 async def read_settings_file(consumer: ConsumerSpec, host: ConsumerHost) -> str:

@@ -6,14 +6,14 @@ import asyncio
 import base64
 import os
 import subprocess
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Protocol
 
 from etcdpilot.hosts.quoting import command
 from etcdpilot.hosts.write import GO_TO, SUFFIX
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.consumers import ConsumerSpec
+from etcdpilot.model.consumers import SYSTEM_BUNDLES, ConsumerSpec
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.files import FileObservation, FileToWrite
 
@@ -107,6 +107,49 @@ done
 """
 )
 
+# Pairs of a file and the name of its copy in the same folder. Earlier copies get numbers. As in
+# WRITE, the copy is made in a directory of root.
+KEEP_COPIES = (
+    GO_TO
+    + rf"""
+set -eu
+umask 077
+keep() {{
+    name=${{1##*/}} copy=${{2##*/}}
+    go_to "${{1%/*}}"
+    new=$PWD/.$name{SUFFIX}
+    rm -rf -- "$new"
+    mkdir -m 0700 -- "$new"
+    go_into_own "$new"
+    cp -RPp -- "../$name" old
+    if [ -f old ] && [ ! -L old ]; then
+        chmod ug-s,o-rwx old
+        sync old
+        mv -fT --backup=numbered -- old "../$copy"
+    fi
+    cd ..
+    rm -rf -- "./.$name{SUFFIX}"
+    sync .
+}}
+while [ "$#" -gt 0 ]; do
+    (keep "$1" "$2")
+    shift 2
+done
+"""
+)
+
+# Prints those of the paths that are links, or the system's CA bundle.
+SHARED = rf"""
+for path in "$@"; do
+    [ ! -L "$path" ] || printf '%s\0' "$path"
+    for bundle in {" ".join(SYSTEM_BUNDLES)}; do
+        [ ! "$path" -ef "$bundle" ] || printf '%s\0' "$path"
+    done
+done
+"""
+
+FIRST_THERE = 'for path in "$@"; do [ ! -f "$path" ] || { printf %s "$path"; break; }; done'
+
 REMOVE = GO_TO + 'go_to "${1%/*}" && rm -f -- "./${1##*/}"'
 
 # $1 the command. Prints `ok`, or why it failed.
@@ -144,6 +187,23 @@ class ConsumerHost:
         )
         words = printed.decode(errors="surrogateescape").split("\0")[:-1]
         return tuple(file_seen(*words[at : at + 4]) for at in range(0, len(words) - 3, 4))
+
+    async def shared(self, paths: Sequence[str]) -> frozenset[str]:
+        """Those of the paths that are links, or that lead to the system's CA bundle."""
+        printed = await self.runner.run("looking for links", SHARED, *paths, changes=False)
+        return frozenset(printed.decode(errors="surrogateescape").split("\0")[:-1])
+
+    async def system_bundle(self) -> str:
+        """The path of the CAs that the whole host trusts; empty if it has none."""
+        doing = "looking for the CA bundle of the system"
+        printed = await self.runner.run(doing, FIRST_THERE, *SYSTEM_BUNDLES, changes=False)
+        return next((path for path in SYSTEM_BUNDLES if path.encode() == printed), "")
+
+    async def keep_copies(self, copies: Mapping[str, str]) -> None:
+        """`copies`: by the path of each file, that of its copy in the same directory."""
+        if copies:
+            words = [word for pair in copies.items() for word in pair]
+            await self.runner.run("copying its files", KEEP_COPIES, *words)
 
     async def write(self, files: Sequence[FileToWrite]) -> None:
         """Existing files keep their owner and mode."""

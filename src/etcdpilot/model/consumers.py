@@ -77,6 +77,18 @@ DEFAULTS = {
 }
 
 
+# The CAs that a whole host trusts. Files come before the links that lead to them.
+SYSTEM_BUNDLES = (
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",  # RHEL, Fedora
+    "/var/lib/ca-certificates/ca-bundle.pem",  # SUSE
+    "/etc/ca-certificates/extracted/tls-ca-bundle.pem",  # Arch
+    "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Alpine
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+)
+
+
 @dataclass(frozen=True, slots=True)
 class ConsumerSpec:
     """One program on one host. `host` is empty for this machine.
@@ -109,16 +121,28 @@ class ConsumerSpec:
         """A file that exists while the program has not read its new settings yet."""
         return f"{self.certificates}/reload-needed"
 
+    @property
+    def combined(self) -> str:
+        """Its own file of CAs, if the usual one has CAs of others."""
+        return f"{self.certificates}/{self.name}-trusted.crt"
+
+    @property
+    def written(self) -> str:
+        """The record of the files that etcdpilot has written."""
+        return f"{self.certificates}/.written-by-etcdpilot"
+
 
 @dataclass(frozen=True, slots=True)
 class ConsumerObservation:
     """Files of a consumer. `template`: the text of its template on this machine. `password`: that
-    of its etcd user; empty if it needs none."""
+    of its etcd user; empty if it needs none. `shared`: paths that are links, or that lead to the
+    system's CA bundle."""
 
     files: tuple[FileObservation, ...]
     certificates: tuple[tuple[str, CertificateFacts], ...] = ()
     template: str = ""
     password: str = field(default="", repr=False)
+    shared: frozenset[str] = frozenset()
 
     def file(self, path: str) -> FileObservation | None:
         return next((file for file in self.files if file.path == path), None)

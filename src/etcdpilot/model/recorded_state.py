@@ -87,6 +87,7 @@ class RecordedState:
     members_back_up: bool = False  # with timers on their hosts
     paused: tuple[str, ...] = ()  # consumers whose automatic failover etcdpilot has paused
     being_destroyed: bool = False  # `destroy` has begun and is not finished
+    all_authorities: tuple[tuple[str, str], ...] = ()  # name, PEM; also next and retired ones
 
     @property
     def former_ids(self) -> frozenset[str]:

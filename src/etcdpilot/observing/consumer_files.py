@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.permissions import require_trusted
-from etcdpilot.hosts.consumer_host import open_consumer
+from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.observing.files import certificates
 from etcdpilot.rendering.consumer_files import default_paths, named_paths, password_user
+from etcdpilot.rendering.consumer_trust import SYSTEM, trusted_before
 from etcdpilot.state.users import NO_PASSWORD, password_of
 
 NOT_CREATED_YET = "(not created yet)"  # differs from what any program has in its settings
@@ -37,17 +39,32 @@ async def look_at_consumer(
     try:
         template = read_template(consumer)
         async with open_consumer(consumer) as host:
-            own = default_paths(consumer)
-            settings = (consumer.file,) if consumer.file else ()
-            files = await host.look((*settings, consumer.waiting, *own), (*settings, *own[:2]))
-            named = named_paths(consumer, files)
-            if more := tuple(path for path in named if path not in own):
-                files = (*files, *await host.look(more, tuple(set(more) - {named[2]})))
+            observed = await look_at_files(consumer, host)
     except (HostFailed, Refused) as error:
         return Unknown(" ".join(part for part in (error.what, error.why) if part), error.remedy)
     except (OSError, ValueError) as error:
         return Unknown(f"{error}.")
-    return Known(ConsumerObservation(files, tuple(certificates(files)), template, password))
+    return Known(replace(observed, template=template, password=password))
+
+
+async def look_at_files(consumer: ConsumerSpec, host: ConsumerHost) -> ConsumerObservation:
+    """Its own files, then those that its settings name. The text of keys is not read."""
+    ca, certificate, key = default_paths(consumer)
+    settings = (consumer.file,) if consumer.file else ()
+    texts = (*settings, consumer.written, consumer.combined, ca, certificate)
+    own = (*texts, consumer.waiting, key)
+    files = await host.look(own, texts)
+    named = named_paths(consumer, files)
+    trusted = [
+        await host.system_bundle() if source == SYSTEM else source
+        for source in trusted_before(consumer, files)
+    ]
+    if more := tuple(
+        path for path in dict.fromkeys((*named, *trusted)) if path and path not in own
+    ):
+        files = (*files, *await host.look(more, (*named[:2], *trusted)))
+    shared = await host.shared((ca, *named, *trusted))
+    return ConsumerObservation(files, tuple(certificates(files)), shared=shared)
 
 
 def read_template(consumer: ConsumerSpec) -> str:

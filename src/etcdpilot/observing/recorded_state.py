@@ -26,7 +26,7 @@ from etcdpilot.state.directory import Identity, KeptPair, StateFolder, damaged, 
 from etcdpilot.state.kept_data import is_being_destroyed
 from etcdpilot.state.passphrases import is_sealed
 from etcdpilot.state.paused import paused_programs
-from etcdpilot.state.rotation import beside_place, ended_rotation, signing_place
+from etcdpilot.state.rotation import all_authorities, beside_place, ended_rotation, signing_place
 from etcdpilot.state.schedules import noted_schedules
 from etcdpilot.state.users import root_password
 
@@ -66,6 +66,7 @@ def remember(state: StateFolder, identity: Identity) -> RecordedState:
         has_root_password=bool(root_password(state.root)),
         members_back_up=noted_schedules(state).members,
         paused=paused_programs(state),
+        all_authorities=all_authorities(state.root),
         being_destroyed=is_being_destroyed(state.root),
     )
 

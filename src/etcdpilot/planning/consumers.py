@@ -17,7 +17,14 @@ from etcdpilot.model.plans import FileChange, PlanningInput, Refusal
 from etcdpilot.model.steps import RestartMember, Step
 from etcdpilot.planning.encryption import PeerScheme, needs_tls_migration, peer_schemes
 from etcdpilot.planning.files import differing
-from etcdpilot.rendering.consumer_files import access_of, consumer_files, named_paths
+from etcdpilot.rendering.consumer_copies import copy_of, is_of_user
+from etcdpilot.rendering.consumer_files import (
+    access_of,
+    combined_file,
+    consumer_files,
+    default_paths,
+    named_paths,
+)
 from etcdpilot.rendering.consumer_settings import (
     from_template,
     means_the_same,
@@ -103,7 +110,13 @@ def files_due(
         for file in consumer_files(consumer, access, inputs.wanted)
         if not belongs_to_member(file, consumer, inputs)
     )
-    return differing(files, observed, inputs.recorded, inputs.now)
+    due = differing(files, observed, inputs.recorded, inputs.now)
+    there = observed.file(consumer.combined)
+    if there is not None and there.text == combined_file(
+        consumer, observed, inputs.wanted, inputs.recorded
+    ):
+        return tuple(file for file in due if file.path != consumer.combined)
+    return tuple(file for file in files if file in due or file.path == consumer.combined)
 
 
 def with_present_attributes(file: FileSpec, observed: ConsumerObservation) -> FileSpec:
@@ -190,6 +203,25 @@ def unreachable_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
             )
 
 
+def stranded_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
+    """A program would be locked out if it goes on reading a file of CAs that is not updated."""
+    for consumer, observed in reachable(inputs):
+        access = access_of(consumer, observed, inputs.wanted, inputs.recorded)
+        text = text_of_settings(consumer, observed)
+        if text is None or (
+            access.ca != consumer.combined
+            and named_paths(consumer, observed.files)[:1] in ((), (access.ca,))
+        ):
+            continue
+        for why in settings_warnings(consumer, observed, inputs):
+            yield Refusal(
+                f"{consumer.title} must first use {access.ca}, so the certificate authorities are not replaced now.",
+                why,
+                "Update the program, and do what the warnings of this command say:\n    etcdpilot apply",
+                "I28",
+            )
+
+
 # What the user should know
 
 
@@ -206,6 +238,12 @@ def settings_warnings(
 ) -> Iterator[str]:
     access = access_of(consumer, observed, inputs.wanted, inputs.recorded)
     text = text_of_settings(consumer, observed)
+    usual = default_paths(consumer)[0]
+    if text is None and access.ca == consumer.combined and observed.file(usual):
+        yield (
+            f"{usual} of {consumer.title} is not updated, because it is a link or has CAs of others. "
+            f"The program must read the CAs of the cluster from {access.ca}."
+        )
     if text is None:
         if consumer.file:
             yield f"{consumer.title} has no {consumer.file} yet. Its settings: etcdpilot env --for {consumer.program.value}"
@@ -215,12 +253,19 @@ def settings_warnings(
     except ValueError as error:
         yield f"{consumer.file} of {consumer.title} cannot be changed: {error}."
         return
-    moves = named_paths(consumer, observed.files) != access.paths and bool(access.ca)
-    if consumer.program is Program.PATRONI and changed and moves and not consumer.reload:
+    if changed and needs_restart(consumer, observed, access):
         yield (
             f"{consumer.title} uses the new paths of its certificates only after a restart. To restart it without stopping "
             "PostgreSQL: patronictl pause --wait, then systemctl restart patroni, then patronictl resume"
         )
+
+
+def needs_restart(
+    consumer: ConsumerSpec, observed: ConsumerObservation, access: ClientAccess
+) -> bool:
+    """Patroni does not read new paths when it is reloaded."""
+    moves = named_paths(consumer, observed.files) != access.paths and bool(access.ca)
+    return consumer.program is Program.PATRONI and moves and not consumer.reload
 
 
 def consumer_changes(steps: Sequence[Step], inputs: PlanningInput) -> Iterator[FileChange]:
@@ -231,6 +276,15 @@ def consumer_changes(steps: Sequence[Step], inputs: PlanningInput) -> Iterator[F
             consumer, observed = consumers[step.consumer]
             for file in step.files:
                 what = "new" if observed.file(file.path) is None else "replaced"
-                yield FileChange(step.consumer, file.path, what)
+                yield FileChange(
+                    step.consumer, file.path, what + copy_note(file.path, consumer, observed)
+                )
             if step.urls:
-                yield FileChange(step.consumer, consumer.file, f"endpoints {','.join(step.urls)}")
+                what = (
+                    f"endpoints {','.join(step.urls)}{copy_note(consumer.file, consumer, observed)}"
+                )
+                yield FileChange(step.consumer, consumer.file, what)
+
+
+def copy_note(path: str, consumer: ConsumerSpec, observed: ConsumerObservation) -> str:
+    return f"; a copy stays in {copy_of(path)}" if is_of_user(path, consumer, observed) else ""

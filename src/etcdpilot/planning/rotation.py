@@ -40,7 +40,12 @@ from etcdpilot.model.steps import (
 from etcdpilot.planning.adopted import is_as_found, not_taken_over
 from etcdpilot.planning.certificates import authority_names, authority_steps
 from etcdpilot.planning.changing import last_successor
-from etcdpilot.planning.consumers import unreachable_consumers, updates_due, updates_of_phase
+from etcdpilot.planning.consumers import (
+    stranded_consumers,
+    unreachable_consumers,
+    updates_due,
+    updates_of_phase,
+)
 from etcdpilot.planning.files import all_changes
 from etcdpilot.planning.given import no_other_signer
 from etcdpilot.planning.lifetimes import (
@@ -235,7 +240,10 @@ def rotation_plan(
         steps = (*steps, *renewals(renewable))  # the rest of this phase
     steps = (*steps, *later_phases(inputs, steps, until, renewable))
     found = planned(inputs, steps)
-    found = replace(found, refusals=(*found.refusals, *unreachable_consumers(inputs)))
+    found = replace(
+        found,
+        refusals=(*found.refusals, *unreachable_consumers(inputs), *stranded_consumers(inputs)),
+    )
     if allow_client_lockout or not drops_old_authority(found):
         return found
     if not old:

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from etcdpilot.model.certificates import SERVER_AUTH, CertificateSpec, KeyKind
 from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec
+from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec, Program
 from etcdpilot.model.files import (
     AuthorityBundle,
     FileObservation,
@@ -21,7 +21,17 @@ from etcdpilot.model.files import (
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.users import ROOT, Login, UserSpec
 from etcdpilot.rendering.certificate_files import client_authority
+from etcdpilot.rendering.consumer_copies import is_of_user
 from etcdpilot.rendering.consumer_settings import read_settings
+from etcdpilot.rendering.consumer_trust import (
+    SYSTEM,
+    KnownCas,
+    combined_text,
+    known_of,
+    may_replace,
+    others_in,
+    trusted_before,
+)
 from etcdpilot.rendering.consumers import ClientAccess
 
 Paths = tuple[str, str, str]  # CA, certificate, key
@@ -38,8 +48,13 @@ def named_paths(consumer: ConsumerSpec, files: Iterable[FileObservation]) -> tup
     settings = next((file.text for file in files if file.path == consumer.file), "")
     with suppress(ValueError):
         found = read_settings(consumer.program, settings)
-        if found and all(path.startswith("/") for path in found.paths):
-            return found.paths
+        if found is None:
+            return ()
+        ca, certificate, key = found.paths
+        if consumer.program is Program.APISIX and ("," in ca or not ca.startswith("/")):
+            ca = consumer.combined  # no single file: `system`, or a list
+        if all(path.startswith("/") for path in (ca, certificate, key)):
+            return ca, certificate, key
     return ()
 
 
@@ -80,15 +95,66 @@ def place_of(
     trusted = recorded.trusted(client_authority(wanted))
     ours = frozenset(key_id for kept in trusted if (key_id := kept.facts.subject_key_id))
     is_client = there is not None and SERVER_AUTH not in there.extended_usages
+    known = known_authorities(wanted, recorded)
     if (
         there
         and there.authority_key_id in ours
         and is_client
         and there.common_name != ROOT
         and may_be_written(paths, consumer, observed, ours)
+        and is_only_its_own(paths, observed, known)
     ):
-        return ClientAccess(wanted.client_urls, *paths)
-    return ClientAccess(wanted.client_urls, *default_paths(consumer))
+        ca = trust_file(paths[0], consumer, observed, known)
+        return ClientAccess(wanted.client_urls, ca, *paths[1:])
+    ca = trust_file("", consumer, observed, known)
+    return ClientAccess(wanted.client_urls, ca, *default_paths(consumer)[1:])
+
+
+def known_authorities(wanted: ClusterSpec, recorded: RecordedState) -> frozenset[bytes]:
+    """All CAs that have signed, or will sign, the clients of this cluster."""
+    name = client_authority(wanted)
+    present = (kept.certificate for kept in recorded.trusted(name))
+    return known_of((*present, *(text for each, text in recorded.all_authorities if each == name)))
+
+
+def combined_file(
+    consumer: ConsumerSpec,
+    observed: ConsumerObservation,
+    wanted: ClusterSpec,
+    recorded: RecordedState,
+) -> str:
+    ours = "".join(kept.certificate for kept in recorded.trusted(client_authority(wanted)))
+    return combined_text(consumer, observed, ours, known_authorities(wanted, recorded))
+
+
+def is_only_its_own(paths: tuple[str, ...], observed: ConsumerObservation, known: KnownCas) -> bool:
+    """Whether certificate and key have files of their own: no links, and no CAs of others."""
+    certificate = observed.file(paths[1])
+    beside_leaf = others_in(certificate.text, known)[1:] if certificate else []
+    return len(set(paths)) == 3 and observed.shared.isdisjoint(paths[1:]) and not beside_leaf
+
+
+def trust_file(
+    named: str, consumer: ConsumerSpec, observed: ConsumerObservation, known: KnownCas
+) -> str:
+    """Where the CAs of the cluster are written. `named`: that of its settings, if it may stay."""
+    usual = default_paths(consumer)[0]
+
+    def is_free(path: str) -> bool:
+        # What etcdpilot has written may have a CA that was lost with an earlier state directory.
+        is_as_written = observed.file(path) and not is_of_user(path, consumer, observed)
+        if path == usual and is_as_written and path not in observed.shared:
+            return True
+        return may_replace(path, observed, known)
+
+    before = trusted_before(consumer, observed.files)
+    if named == consumer.combined or any(each == SYSTEM or not is_free(each) for each in before):
+        return consumer.combined
+    if named and is_free(named):
+        return named
+    if observed.file(consumer.combined) or not is_free(usual):
+        return consumer.combined
+    return usual
 
 
 def may_be_written(
@@ -106,12 +172,12 @@ def may_be_written(
     if settings.owner == "root":
         return not settings.mode & 0o022
     authority = observed.certificate(ca)
+    is_own_ca = ca in (default_paths(consumer)[0], consumer.combined)
     return (
         own_key is not None
         and own_key.owner == settings.owner
         and posixpath.dirname(certificate) == posixpath.dirname(key)
-        and authority is not None
-        and authority.subject_key_id in ours
+        and (is_own_ca or (authority is not None and authority.subject_key_id in ours))
     )
 
 

@@ -219,6 +219,10 @@ def read_apisix(text: str) -> ClientAccess:
 
 
 def with_apisix(text: str, wanted: ClientAccess) -> str:
+    if wanted.ca and "${{" in read_apisix(text).ca:
+        raise ValueError(
+            "ssl_trusted_certificate comes from a variable, so the CAs that APISIX trusts are unknown; write the path there"
+        )
     values: dict[tuple[str, ...], str | tuple[str, ...]] = {
         ("deployment", "etcd", "host"): wanted.urls
     }

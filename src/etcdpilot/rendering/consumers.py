@@ -133,7 +133,9 @@ def apisix(access: ClientAccess) -> tuple[str, ...]:
         ]
     if access.ca:
         lines += ["    tls:", f"      cert: {access.certificate}", f"      key: {access.key}"]
-        lines += ["apisix:", "  ssl:", f"    ssl_trusted_certificate: {access.ca}"]
+        lines += ["apisix:", "  ssl:"]
+        lines.append("    # APISIX verifies all TLS servers with this file, not only etcd.")
+        lines.append(f"    ssl_trusted_certificate: {access.ca}")
     return tuple(lines)
 
 

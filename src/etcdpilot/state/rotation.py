@@ -78,6 +78,18 @@ def beside_place(root: Path, name: str) -> Path | None:
     return other if is_there(other) else None
 
 
+def all_authorities(root: Path) -> tuple[tuple[str, str], ...]:
+    """Name and certificate of each authority that the cluster has, had, or will have."""
+    return tuple(
+        (
+            path.stem.rpartition("-")[0] if folder == RETIRED else path.stem,
+            path.read_text(errors="replace"),
+        )
+        for folder in (FOLDER, NEXT, RETIRED)
+        for path in sorted((root / folder).glob("*.crt"))
+    )
+
+
 def next_place(root: Path, name: str) -> Path:
     return root / NEXT / name
 
