@@ -120,6 +120,17 @@ def test_a_member_that_lost_its_data_is_replaced_by_the_printed_steps(cluster: C
     assert "db-1" in v2(url)
 
 
+def test_two_members_without_data_can_be_removed_one_after_the_other(cluster: Cluster):
+    url = begin(cluster, 5)
+    for name in ("etcd-3", "etcd-4"):
+        cluster.kill(name)
+        shutil.rmtree(cluster.state / "members" / name / "data")
+    first = cluster.run("member", "remove", "etcd-3", "--yes", code=None)
+    assert "etcdpilot member remove etcd-4" in first.out + first.err
+    cluster.run("member", "remove", "etcd-4", "--yes")
+    assert len(member_ids(url)) == 3
+
+
 def test_no_learner_is_added_while_one_member_still_runs_3_3(cluster: Cluster):
     begin(cluster, 3)
     upgrade = ("upgrade", "3.4", "--etcd-dir", str(NEXT.directory), "--yes")

@@ -172,6 +172,7 @@ def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
     return UpgradeFirst(
         oldest,
         evidence.managed,
+        tuple(name for name, _ in evidence.desired.lost) if evidence.desired else (),
         needs_directory=evidence.desired is not None and evidence.desired.needs_directory,
         options=evidence.options,
     )

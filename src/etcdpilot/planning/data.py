@@ -15,6 +15,7 @@ from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.returned import BEFORE
 from etcdpilot.model.sentences import listed
 from etcdpilot.planning.last_runs import last_run_of, releases
+from etcdpilot.planning.learners import upgrade_first
 from etcdpilot.rendering.running import running_options
 from etcdpilot.rendering.unit import unit_path
 
@@ -31,7 +32,10 @@ def data_refusals(
     lost = lost_data(inputs) if formed and not only_starting else {}
     # Several members without data are replaced one after the other.
     replacing = any(retired(member.name) in observed.membership.names for member in wanted.members)
-    can_wait = comes_up_without(lost, observed) or (replacing and observed.membership.quorum.holds)
+    # Without learners they cannot be replaced, and are removed one after the other.
+    removing = upgrade_first(inputs) is not None and bool(observed.membership.voters - wanted.names)
+    one_by_one = (replacing or removing) and observed.membership.quorum.holds
+    can_wait = comes_up_without(lost, observed) or one_by_one
     elsewhere = data_elsewhere(wanted, observed) if formed else {}
     yield from occupied_directory_refusals(wanted, observed) if formed else ()
     begun = tuple(each.name for each in wanted.members if began_otherwise(inputs, each.name))

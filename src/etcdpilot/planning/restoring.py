@@ -37,11 +37,13 @@ from etcdpilot.model.steps import (
     Step,
     WriteFiles,
 )
+from etcdpilot.model.upgrade_first import UPGRADE_FIRST
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.certificates import authority_steps
 from etcdpilot.planning.data import foreign, of_somebody
 from etcdpilot.planning.files import all_changes
 from etcdpilot.planning.given import given_refusals
+from etcdpilot.planning.learners import upgrade_first
 from etcdpilot.planning.members import is_up, is_used_again, needs_binary
 from etcdpilot.planning.ownership import ownership_refusals
 from etcdpilot.planning.proof import plan_of
@@ -286,7 +288,12 @@ def warnings(inputs: RestoreInput) -> Iterator[str]:
                     *lines,
                 )
             )
-    if restore.lost and not restore.started:
+    if restore.lost and not restore.started and (first := upgrade_first(inputs)):
+        yield (
+            f"The cluster continues without {listed(restore.lost)}. To get all members back, take the lost ones out of "
+            f"the cluster file, and follow these steps:\n{replace(first, down=()).steps(restore.lost)}\n{UPGRADE_FIRST}"
+        )
+    elif restore.lost and not restore.started:
         yield (
             f"The cluster continues without {listed(restore.lost)}. When you have a new machine:\n"
             f"      etcdpilot member replace {restore.lost[0]} HOST"
