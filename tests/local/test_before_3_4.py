@@ -159,8 +159,17 @@ def test_backups_warn_of_v2_keys_and_only_the_user_turns_the_api_off(cluster: Cl
     assert "would turn off the v2 API" in cluster.run("apply", "--yes", code=3).err
     assert "db-1" in v2(url)
     cluster.file.write_text(set_option(cluster.file.read_text(), "enable-v2", "false"))
-    assert "v2 keys" in cluster.run("apply", "--yes").out
+    applied = cluster.run("apply", "--yes").out
+    assert "v2 keys" in applied and "enable-v2: default → false" in applied
     with pytest.raises(urllib.error.HTTPError, match="404") as off:
         v2(url)
     off.value.close()
     assert "v2" not in cluster.run("backup", "save", "b.db", "--endpoints", url).err
+
+
+def test_turning_the_v2_api_off_before_the_upgrade_takes_effect(cluster: Cluster):
+    url = begin(cluster, 1)
+    v2(url, "db-1")
+    cluster.file.write_text(set_option(cluster.file.read_text(), "enable-v2", "false"))
+    cluster.run("apply", "--yes")
+    assert "v2" not in cluster.run("backup", "save").err

@@ -30,6 +30,7 @@ from etcdpilot.model.plans import FileChange, Plan, Refusal
 from etcdpilot.model.progress import report
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps import FreeHosts, Step, WriteFiles
+from etcdpilot.model.v2_api import ENABLE_V2
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd_option_table import Option
@@ -136,7 +137,8 @@ def option_value(known: Option, value: str | None) -> str:
     from etcdpilot.model.etcd_option_table import OptionKind
     from etcdpilot.model.restoring import DEFAULT_QUOTA
 
-    value = known.default if value is None else value
+    if value is None and known.name != ENABLE_V2:  # its default depends on the release
+        value = known.default
     if value is None:
         return "default"
     if known.name == "quota-backend-bytes" and value == "0":

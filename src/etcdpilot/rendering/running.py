@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from etcdpilot.model.etcd_option_table import OptionKind
 from etcdpilot.model.etcd_options import available, check_value, option, translated
 from etcdpilot.model.observation import Process
+from etcdpilot.model.v2_api import ENABLE_V2, serves_v2
 from etcdpilot.model.versions import Version
 from etcdpilot.rendering.options import is_bootstrap_only
 
@@ -99,7 +100,7 @@ def options_that_differ(
         sorted(
             name
             for name in names
-            if value_of(name, wanted_values) != value_of(name, running_values)
+            if value_of(name, wanted_values, version) != value_of(name, running_values, version)
         )
     )
 
@@ -138,6 +139,8 @@ def canonical(name: str, value: str, version: Version | None) -> str:
     return ",".join(sorted(value.split(","))) if known.kind in LISTS else value
 
 
-def value_of(name: str, options: Mapping[str, str]) -> str | None:
+def value_of(name: str, options: Mapping[str, str], version: Version | None) -> str | None:
+    if name == ENABLE_V2:
+        return str(serves_v2(options, version)).lower()
     known = option(name)
     return options.get(name, known.default if known else None)
