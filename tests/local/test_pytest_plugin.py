@@ -161,6 +161,10 @@ class TestWithSeeds:
 
 def test_it_ends_with_its_fixture(endpoints, etcd_cluster, etcd_sync):
     assert keys(etcd_sync) == {} and endpoints == etcd_cluster.endpoints
+    lease = etcd_sync.leases.grant(600).id
+    assert etcd_sync.leases.time_to_live(lease_id=lease).granted_ttl == 600
+    etcd_sync.leases.revoke(lease_id=lease)
+    assert etcd_sync.leases.list() == ()
     etcd_cluster.pause(name="etcd-1")
     etcd_cluster.resume(name="etcd-1")
     etcd_cluster.kill(name="etcd-1")

@@ -115,12 +115,17 @@ def plan_document(plan: Plan) -> dict[str, Any]:
 
 
 def step_document(step: Step) -> dict[str, Any]:
-    name = type(step).__name__
-    if os.environ.get("ETCDPILOT_FORMER_STEP_NAMES") == "1":
-        from etcdpilot.model.codec import FORMER_NAMES
+    return {"step": name_of(step), "says": str(step)}
 
-        name = next((former for former, now in FORMER_NAMES.items() if now == name), name)
-    return {"step": name, "says": str(step)}
+
+def name_of(value: Step | Event) -> str:
+    """Some had other names in the first release, which programs of that time may expect."""
+    name = type(value).__name__
+    if os.environ.get("ETCDPILOT_FORMER_NAMES") != "1":
+        return name
+    from etcdpilot.model.codec import FORMER_NAMES
+
+    return next((former for former, now in FORMER_NAMES.items() if now == name), name)
 
 
 def membership_document(membership: Membership) -> dict[str, Any]:
@@ -133,7 +138,7 @@ def membership_document(membership: Membership) -> dict[str, Any]:
 
 def event_line(event: Event) -> str:
     fields = {name: getattr(event, name) for name in event.__dataclass_fields__}
-    found: dict[str, Any] = {"event": type(event).__name__.lower()}
+    found: dict[str, Any] = {"event": name_of(event).lower()}
     for name, value in fields.items():
         if name == "step":
             found.update(step_document(value))

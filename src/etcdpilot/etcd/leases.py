@@ -10,6 +10,14 @@ from etcdpilot.etcd.methods import LEASE_GRANT, LEASE_LEASES, LEASE_REVOKE, LEAS
 from etcdpilot.model.answers import Lease, LeaseTimeToLive
 
 
+def one_lease(lease: int | HasLeaseId | None, by_id: int | None) -> int:
+    """The ID of the lease, which may also be passed as `lease_id=`."""
+    given = [each for each in (lease, by_id) if each is not None]
+    if len(given) != 1:
+        raise TypeError("pass exactly one lease, or its ID")
+    return lease_id(given[0])
+
+
 class Leases(Part):
     """All times are in seconds. etcd raises a `ttl` that is shorter than one and a half election
     timeouts."""
@@ -25,18 +33,28 @@ class Leases(Part):
         return Lease(answer.id, answer.ttl)
 
     async def revoke(
-        self, lease: int | HasLeaseId, *, timeout: float | None = None, repeat: bool = False
+        self,
+        lease: int | HasLeaseId | None = None,
+        *,
+        timeout: float | None = None,
+        repeat: bool = False,
+        lease_id: int | None = None,
     ) -> None:
         """End a lease now, and delete its keys. Raises NotFound if it has already ended. With
         `repeat`, this may also be raised when this call itself has ended it."""
-        request = pb.LeaseRevokeRequest(id=lease_id(lease))
+        request = pb.LeaseRevokeRequest(id=one_lease(lease, lease_id))
         await self._calls.unary(LEASE_REVOKE, request, timeout, repeat=repeat)
 
     async def time_to_live(
-        self, lease: int | HasLeaseId, *, keys: bool = False, timeout: float | None = None
+        self,
+        lease: int | HasLeaseId | None = None,
+        *,
+        keys: bool = False,
+        timeout: float | None = None,
+        lease_id: int | None = None,
     ) -> LeaseTimeToLive:
         """How long it still has; -1 seconds if it has ended."""
-        request = pb.LeaseTimeToLiveRequest(id=lease_id(lease), keys=keys)
+        request = pb.LeaseTimeToLiveRequest(id=one_lease(lease, lease_id), keys=keys)
         answer = await self._calls.unary(LEASE_TIME_TO_LIVE, request, timeout)
         return LeaseTimeToLive(answer.id, answer.ttl, answer.granted_ttl, tuple(answer.keys))
 

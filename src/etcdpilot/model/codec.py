@@ -17,7 +17,7 @@ from typing import Any, Union, get_args, get_origin, get_type_hints
 PLAIN = (str, int, float, bool)
 TAG = "is"
 
-# Types that had another name when earlier releases wrote saved plans and records of restores.
+# Types that had another name when earlier releases wrote saved plans, records and events.
 FORMER_NAMES = {
     "BeginAnew": "SwitchToRestoredCluster",
     "CheckMemberTables": "CheckStoredMembership",
@@ -27,6 +27,7 @@ FORMER_NAMES = {
     "MakeAuthorities": "CreateAuthorities",
     "PlaceData": "ActivateRestoredData",
     "Source": "RestoreSource",
+    "Stale": "PlanBecameStale",
     "TurnAuthorities": "AdvanceCaRotation",
 }
 

@@ -6,6 +6,7 @@ digest.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
@@ -18,6 +19,9 @@ from etcdpilot.model.upkeep_policy import AutomaticChange
 
 VERSION = 1
 FORMAT = "etcdpilot plan"
+MAY_BE_HIDDEN = re.compile(
+    r"((?:token|password|secret|discovery|ctl_user)[\w-]*=).*", re.IGNORECASE
+)
 
 
 def plan_to_document(
@@ -101,9 +105,10 @@ def first_difference(saved: Plan, now: Plan) -> str:
 
 
 def without_wording(change: FileChange) -> tuple[object, ...]:
-    """What was found on the host. The explanation and the two titles of the diff may be worded
-    differently by another release."""
-    return (change.member, change.path, change.what == "new", change.diff.splitlines()[2:])
+    """What was found on the host. Releases differ in the explanation, in the two titles of the
+    diff, and in the values that they hide."""
+    lines = [MAY_BE_HIDDEN.sub(r"\1", line) for line in change.diff.splitlines()[2:]]
+    return (change.member, change.path, change.what == "new", lines)
 
 
 def comparable(planned: PlannedStep) -> tuple[object, ...]:

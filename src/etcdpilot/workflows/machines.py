@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Container
 from dataclasses import asdict, replace
+from pathlib import Path
 from typing import Any
 
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec, retired
+from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec, retired
+from etcdpilot.model.files import Text
 from etcdpilot.rendering import first_release
+from etcdpilot.rendering.guard import guard_path
+from etcdpilot.rendering.local_script import script_path
 from etcdpilot.state.directory import StateFolder
 
 Machines = tuple[MemberSpec, ...]
@@ -37,20 +42,34 @@ def former_machines(wanted: ClusterSpec, state: StateFolder) -> tuple[Machines, 
 
 def with_kept_timers(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
     """A cluster of the first release keeps its timers, unless the cluster file sets them."""
-    machines = state.machines() if wanted.unset_timers else []
-    if not machines or not all(map(has_first_timers, machines)):
+    if not wanted.unset_timers:
         return wanted
+    had = [*map(first_options_in, state.machines())]
+    if not had and wanted.kind is HostKind.LOCAL:  # its exports of the state have no machines
+        had = [*map(first_options_on_disk, wanted.members)]
     kept = [
         name
         for name in wanted.unset_timers
-        if all([name, first_release.TIMERS[name]] in each["options"] for each in machines)
+        if had and all(each.get(name) == first_release.TIMERS[name] for each in had)
     ]
     return first_release.with_its_timers(wanted, kept)
 
 
-def has_first_timers(machine: dict[str, Any]) -> bool:
-    """The first release's own records are those without `users_env_file`."""
-    return machine.get("has_first_timers") or "users_env_file" not in machine["service"]
+def first_options_in(machine: dict[str, Any]) -> dict[str, str]:
+    """The options of a recorded machine, if its timers come from the first release. That release's
+    own records are those without `users_env_file`."""
+    is_of_it = machine.get("has_first_timers") or "users_env_file" not in machine["service"]
+    return dict(machine["options"]) if is_of_it else {}
+
+
+def first_options_on_disk(member: MemberSpec) -> dict[str, str]:
+    """The options of a local member, if the first release has written its files."""
+    try:
+        guard, script = Path(guard_path(member)).read_text(), Path(script_path(member)).read_text()
+    except (OSError, ValueError):
+        return {}
+    is_of_it = Text(guard).sha256 == first_release.GUARD_SHA256
+    return dict(re.findall(r"^  --([a-z-]+)=(\S+)", script, re.MULTILINE)) if is_of_it else {}
 
 
 def missed_a_restore(old: MemberSpec, state: StateFolder) -> bool:
