@@ -36,6 +36,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with: {fetch-depth: 0}  # tests run the released commits
       - uses: actions/setup-python@v5
         with: {python-version: "3.13"}
       # Test hosts are booted with systemd-nspawn, which needs root.

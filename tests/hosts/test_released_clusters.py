@@ -1,0 +1,43 @@
+"""A released commit builds a cluster on hosts, and today's code restarts none of its members."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from tests.hosts.site import Site, pid
+from tests.released.program import NO_HISTORY, RELEASES, unpack
+
+FLAGS = ("style: env-file}", "style: flags, env-file: /etc/default/etcd}")
+TLS = "tls:\n"
+
+
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("variant", ["as init writes it", "with flags and without TLS"])
+def test_a_cluster_of_a_release_needs_no_restart(three_hosts, tmp_path, release, variant):
+    tree = unpack(release, tmp_path / "release") or pytest.skip(NO_HISTORY)
+    site = Site(three_hosts, tmp_path / "site").init()
+
+    def released(*words: str) -> None:
+        done = three_hosts.controller(
+            [sys.executable, "-m", "etcdpilot", *words],
+            cwd=site.folder,
+            env={"PYTHONPATH": str(tree / "src")},
+            check=False,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    if variant != "as init writes it":
+        before, _, rest = site.edit(FLAGS).file.read_text().partition(TLS)
+        site.write(before + "tls: {mode: off}\n" + rest[rest.index("\nmembers:") :])
+    released("plan", "--out", "plan.json")
+    assert "--yes" in site.run("apply", "plan.json", code=3).stderr  # it would be carried out
+    released("apply", "--yes")
+    released("backup", "schedule", "--on-members", "--yes")
+    processes = [pid(host) for host in three_hosts.hosts]
+    steps = [each["step"] for each in site.json_output("plan")["steps"]]
+    assert set(steps) <= {"WriteFiles", "EnableTimers"}, steps
+    site.apply()
+    assert site.has_nothing_to_do() and site.healthy()
+    assert [pid(host) for host in three_hosts.hosts] == processes

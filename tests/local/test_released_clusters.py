@@ -1,0 +1,85 @@
+"""A released commit builds a cluster, and today's code goes on with it."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.local.commands import Folder
+from tests.released.program import ETCD, NO_ETCD, NO_HISTORY, RELEASES, Program, unpack
+from tests.released.session import Session, free_ports
+
+pytestmark = pytest.mark.local
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def tree(request, tmp_path_factory) -> Path:
+    return unpack(request.param, tmp_path_factory.mktemp("release")) or pytest.skip(NO_HISTORY)
+
+
+def edit(file: Path, old: str, new: str) -> None:
+    assert old in file.read_text()
+    file.write_text(file.read_text().replace(old, new))
+
+
+@pytest.mark.parametrize("options", [(), ("--no-tls",)], ids=["tls", "plain"])
+def test_a_cluster_of_a_release_needs_no_restart(folder: Folder, tree, options):
+    released = Program(tree, folder)
+    released.run("up", *options)
+    released.run("kv", "put", "a", "1")
+    members = folder.members()
+    assert len(members) == 3 and folder.run("status", "-o", "json").document["cluster"]["healthy"]
+    folder.run("plan", "--exit-code")
+    for words in (("apply", "--yes"), ("up",), ("health",), ("plan", "--exit-code")):
+        folder.run(*words)
+    assert folder.members() == members
+    assert folder.run("kv", "get", "a", "--raw").out.strip() == "1"
+    folder.run("down")
+    assert folder.members() == {}
+
+
+def test_a_plan_of_a_release_adds_a_member(folder: Folder, tree):
+    released, file = Program(tree, folder), folder.path / ".etcdpilot/dev/cluster.yaml"
+    released.run("up", "--members", "1")
+    client, peer, *_ = free_ports()
+    edit(
+        file,
+        "members:\n",
+        f"members:\n  - {{name: new, client-port: {client}, peer-port: {peer}}}\n",
+    )
+    released.run("plan", "--out", "plan.json")
+    before = folder.members()
+    folder.run("apply", "plan.json", "--yes")
+    assert before.items() < folder.members().items()
+    timers = {
+        re.search(r"heartbeat-interval=\d+", path.read_text())[0]
+        for path in file.parent.glob("members/*/run")
+    }
+    assert len(timers) == 1
+
+
+@pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
+def test_a_first_plan_of_a_release_is_carried_out_once(folder: Folder, tree):
+    Session(Program(tree, folder), ETCD.directory, free_ports()).plan()
+    folder.run("--state", "state", "apply", "plan.json", "--yes")
+    assert len(folder.members()) == 3
+    folder.run("--state", "state", "plan", "--exit-code")
+    folder.run("--state", "state", "apply", "plan.json", "--yes", code=4)
+
+
+def test_a_plan_of_a_release_for_a_change_is_refused_while_the_cluster_differs(folder, tree):
+    released, file = Program(tree, folder), folder.path / ".etcdpilot/dev/cluster.yaml"
+    released.run("up", "--timers", "default")  # no election changes the order of the restarts
+    edit(file, "etcd:\n", "etcd:\n  options: {log-level: warn}\n")
+    released.run("plan", "--out", "plan.json")
+    before = folder.members()
+    script = file.parent / "members/etcd-1/run"
+    edit(script, "--name=", "--metrics=extensive --name=")
+    assert "out of date" in folder.run("apply", "plan.json", "--yes", code=4).err
+    assert folder.members() == before
+    edit(script, "--metrics=extensive ", "")
+    folder.run("apply", "plan.json", "--yes")
+    assert len(folder.members().items() - before.items()) == 3
+    folder.run("plan", "--exit-code")

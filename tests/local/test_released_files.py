@@ -1,0 +1,139 @@
+"""Today's code opens what each released commit has written, and prints all that it has printed.
+See tests/released/record.py."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+
+from etcdpilot.state.sealed_copy import open_copy
+from tests.local.commands import Folder
+from tests.released.facts import breaks, read_facts
+from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, RELEASES, Program
+from tests.released.record import PLACE, PORTS
+from tests.released.session import KEYS, Session, free_ports
+
+pytestmark = [pytest.mark.local, pytest.mark.skipif(ETCD is None, reason=NO_ETCD)]
+each_release = pytest.mark.parametrize("release", RELEASES)
+
+
+def session_in(folder: Folder, ports=PORTS) -> Session:
+    return Session(Program(PROJECT, folder), ETCD.directory, ports)
+
+
+def moved(text: str, session: Session) -> str:
+    """A recorded text, with the paths and ports of this session."""
+    ports = dict(zip(map(str, PORTS), map(str, session.ports), strict=True))
+    text = re.sub(rf"\b({'|'.join(ports)})\b", lambda found: ports[found[0]], text)
+    return text.replace(f"{PLACE}/etcd", str(session.etcd)).replace(str(PLACE), str(session.folder))
+
+
+def copy_record(source: Path, session: Session) -> None:
+    """With the modes that git does not keep."""
+    for path in sorted(source.rglob("*")):
+        copy = session.folder / path.relative_to(source)
+        if path.is_dir():
+            copy.mkdir(mode=0o700)
+        elif path.suffix in (".db", ".state", ".export"):
+            copy.write_bytes(path.read_bytes())
+        else:
+            copy.write_text(moved(path.read_text(), session))
+        copy.chmod(0o700 if path.is_dir() else 0o600)
+
+
+def sha256(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def keys_of(session: Session) -> dict[str, str]:
+    return {key: session.run(f"kv get {key} --raw").strip() for key in KEYS}
+
+
+def test_all_json_fields_and_routes_of_all_releases_still_exist(folder):
+    session = session_in(folder, free_ports())
+    for part in (session.plan, session.build, session.look, session.end):
+        part()
+    found = {
+        each: breaks(read_facts(HERE / each / "output.txt"), session.facts) for each in RELEASES
+    }
+    assert found == {each: [] for each in RELEASES}
+
+
+@each_release
+@pytest.mark.quick
+def test_a_cluster_is_restored_from_the_state_and_the_backup_of_a_release(folder, release):
+    session = session_in(folder, free_ports())
+    copy_record(HERE / release / "built", session)
+    authority = (folder.path / "state" / "ca.crt").read_text()
+    assert "etcd-2" in session.run("status", code=1)
+    assert "etcd-2" in session.run("journal")
+    session.run("backup verify")
+    session.run("backup verify backups/first.db")
+    (listed,) = json.loads(session.run("-o json backup list"))["backups"]
+    manifest = json.loads((folder.path / "backups" / f"{listed['name']}.json").read_text())
+    assert manifest.items() <= listed.items()
+    session.run("restore latest --yes --yes-i-mean dev")
+    assert keys_of(session) == KEYS
+    assert (folder.path / "state" / "ca.crt").read_text() == authority
+    session.run("kv del /app --prefix --yes")
+    session.run("kv import keys.jsonl")
+    assert keys_of(session) == KEYS
+
+
+@each_release
+def test_a_state_export_of_a_release_is_imported_whole(folder, release):
+    session = session_in(folder)
+    built = HERE / release / "built"
+    copy_record(built, session)
+    session.program.run("--state", "imported", "state", "import", "state.export")
+    wanted = [built / "state" / name for name in ("identity.json", "issued.json", "client.key")]
+    for path in (*wanted, *(built / "state" / "authorities").iterdir()):
+        copy = folder.path / "imported" / path.relative_to(built / "state")
+        assert copy.read_bytes() == path.read_bytes()
+
+
+@pytest.mark.parametrize("release", [path.parts[-3] for path in HERE.glob("*/built/recovery.key")])
+def test_a_sealed_copy_of_a_release_is_opened(release):
+    built = HERE / release / "built"
+    (copy,) = built.glob("backups/dev/*.state")
+    files = open_copy(copy.read_bytes(), (built / "recovery.key").read_text().strip(), copy.name)
+    assert {"identity.json", "authorities/peer-ca.key"} <= set(files)
+    for name in (each for each in files if each.endswith((".key", ".crt", "identity.json"))):
+        assert files[name] == (built / "state" / name).read_bytes()
+
+
+@each_release
+def test_a_first_plan_of_a_release_is_accepted_until_the_cluster_file_changes(folder, release):
+    """Its ports cannot be moved, because the IDs of members are computed from them. So it is only
+    accepted here; test_released_clusters.py carries out such plans."""
+    session = session_in(folder)
+    copy_record(HERE / release / "planned", session)
+    plan = (folder.path / "plan.json").read_text()
+    texts = [(HERE / release / "planned" / "cluster.yaml").read_text()]
+    for script in (HERE / release / "built").glob("members/*/run"):
+        texts += [script.read_text(), script.read_text().replace("=existing", "=new")]
+    for text in texts:
+        plan = plan.replace(sha256(text), sha256(moved(text, session)))
+    document = json.loads(plan)
+    for title in (each for each in document.get("files", ()) if each.startswith("the program ")):
+        program = ETCD.directory / title.rpartition(" ")[2]
+        document["files"][title] = hashlib.sha256(program.read_bytes()).hexdigest()
+    (folder.path / "plan.json").write_text(json.dumps(document))
+
+    words = ("--state", "state", "apply", "plan.json")
+    assert "--yes" in folder.run(*words, code=3).err  # only the confirmation is missing
+    file = folder.path / "cluster.yaml"
+    file.write_text(file.read_text().replace("etcd:\n", "etcd:\n  options: {log-level: warn}\n"))
+    assert "out of date" in folder.run(*words, code=4).err
+
+
+def test_no_recorded_certificate_expires_within_decades():
+    found = [x509.load_pem_x509_certificate(path.read_bytes()) for path in HERE.rglob("*.crt")]
+    soonest = min(each.not_valid_after_utc for each in found)
+    assert soonest > datetime.now(UTC) + timedelta(days=20 * 365)

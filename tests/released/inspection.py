@@ -1,0 +1,198 @@
+"""A script that prints, as JSON, what can be seen of an etcdpilot without a cluster.
+
+    inspection.py names             commands, keys of the cluster file, Python names
+    inspection.py members FILE…     what is written on the first member of each cluster file
+
+It runs with the code of any release, so it imports nothing from the tests.
+"""
+
+import dataclasses
+import enum
+import importlib
+import importlib.util
+import inspect
+import json
+import re
+import sys
+import typing
+from pathlib import Path
+
+import click
+from click.testing import CliRunner
+
+import etcdpilot
+from etcdpilot.cli.main import main
+
+MOST_ARGUMENTS = 8  # stands for any number
+
+
+def commands(command, path):
+    words, place = [], 0
+    for each in command.params:
+        if isinstance(each, click.Option):
+            names = [*each.opts, *each.secondary_opts]
+            words += [name + ("" if each.is_flag else "=") for name in names]
+            words += [f"{name}..." for name in names if each.multiple]
+        else:
+            count = MOST_ARGUMENTS if each.nargs < 0 else each.nargs
+            names = [f"#{place + number + 1}" for number in range(count)]
+            words, place = [*words, *names], place + count
+        words += [f"{name}={one}" for name in names for one in getattr(each.type, "choices", ())]
+        words += [f"requires:{names[0]}"] if each.required else []
+    yield f"command {path}", words
+    if isinstance(command, click.Group):
+        context = click.Context(command)
+        for name in command.list_commands(context):
+            yield from commands(command.get_command(context, name), f"{path} {name}")
+
+
+def keys(node, path, schema):
+    if "$ref" in node:
+        node = schema["$defs"][node["$ref"].rpartition("/")[2]] | node
+    yield f"key {path or '.'}", [f"={value}" for value in node.get("enum", ())]
+    if "properties" in node:  # without them, it is one of several conditions
+        yield f"key {path or '.'}", [f"requires:{name}" for name in node.get("required", ())]
+    for each in (*node.get("anyOf", ()), *node.get("oneOf", ()), *node.get("allOf", ())):
+        yield from keys(each, path, schema)
+    for name, each in node.get("properties", {}).items():
+        yield from keys(each, f"{path}.{name}", schema)
+    for inner in ("items", "additionalProperties"):
+        if isinstance(node.get(inner), dict):
+            yield from keys(node[inner], f"{path}[]", schema)
+
+
+def parameters(function, skipped=0):
+    """`#2` is a second positional argument, and `name=` a keyword."""
+    words = ["async"] if inspect.iscoroutinefunction(function) else []
+    try:
+        found = list(inspect.signature(function).parameters.values())[skipped:]
+    except ValueError:  # of a built-in class
+        return words
+    for place, each in enumerate(found, 1):
+        if each.kind is each.VAR_POSITIONAL:
+            words += [f"#{number}" for number in range(place, MOST_ARGUMENTS + 1)]
+        elif each.kind is not each.VAR_KEYWORD:
+            is_positional = each.kind is not each.KEYWORD_ONLY
+            words += [f"#{place}"] if is_positional else []
+            words += [f"{each.name}="] if each.kind is not each.POSITIONAL_ONLY else []
+            if each.default is each.empty:
+                words.append(f"requires:{f'#{place}' if is_positional else each.name}")
+    return words
+
+
+def classes_named(annotation, module):
+    """The classes of etcdpilot in an annotation, also if they are imported only for mypy."""
+    for name in re.findall(r"\b[A-Z]\w+", str(annotation)):
+        found = getattr(module, name, None)
+        imported = re.search(rf"from (etcdpilot\S*) import .*\b{name}\b", inspect.getsource(module))
+        if found is None and imported:
+            found = getattr(importlib.import_module(imported[1]), name)
+        for each in (found, *typing.get_args(found)):
+            if inspect.isclass(each) and each.__module__.startswith("etcdpilot"):
+                yield each
+
+
+def members_of(kind, seen):
+    """The public members of a class, and of the classes that they return."""
+    if kind in seen or kind.__name__ == "ClusterSpec":  # `LocalCluster.wanted` is not documented
+        return
+    seen.add(kind)
+    title = f"python {kind.__name__}"
+    if issubclass(kind, enum.Enum):
+        yield title, list(kind.__members__)
+        return
+    is_error = issubclass(kind, Exception)
+    yield title, [f"is:{base.__name__}" for base in kind.__mro__[1:-1] if is_error]
+    for base in (each for each in kind.__mro__ if each.__module__.startswith("etcdpilot")):
+        module, annotations = sys.modules[base.__module__], inspect.get_annotations(base)
+        for name in {*vars(base), *annotations}:
+            if name.startswith("_") and not re.fullmatch(r"__(a?enter|a?iter|await)__", name):
+                continue
+            member = inspect.getattr_static(kind, name, None)
+            function = getattr(member, "fget", None) or getattr(member, "func", member)
+            function = getattr(function, "__func__", function)
+            if inspect.isfunction(member) or isinstance(member, (classmethod, staticmethod)):
+                skipped = 0 if isinstance(member, staticmethod) else 1
+                yield f"{title}.{name}", parameters(function, skipped)
+            else:
+                yield title, [f".{name}"]
+            returned = annotations.get(name) or getattr(function, "__annotations__", {}).get(
+                "return"
+            )
+            for each in classes_named(returned, module):
+                yield from members_of(each, seen)
+    if "__init__" in vars(kind) and not dataclasses.is_dataclass(kind):
+        source = inspect.getsource(kind)
+        for each in classes_named(
+            re.findall(r"self\.[a-z]\w* = (\w+)\(", source), inspect.getmodule(kind)
+        ):
+            yield from members_of(each, seen)
+        yield (
+            title,
+            [f".{name}" for name in re.findall(r"self\.([a-z]\w*)(?:: [^=\n]+)? = ", source)],
+        )
+
+
+def python_names():
+    from etcdpilot import testing
+    from etcdpilot.testing import local_cluster, pytest_plugin
+
+    exported = [(etcdpilot, name) for name in getattr(etcdpilot, "__all__", ["__version__"])]
+    exported += [(local_cluster, "LocalCluster")]
+    exported += [(testing, "LocalCluster")] if hasattr(testing, "LocalCluster") else []
+    seen = set()
+    for module, name in exported:
+        value = getattr(module, name)
+        yield f"python {module.__name__}.{name}", parameters(value) if callable(value) else []
+        if inspect.isclass(value):
+            yield from members_of(value, seen)
+    source = inspect.getsource(pytest_plugin)
+    for scope, name in re.findall(r'@pytest.fixture(\(scope="session")?.*\ndef ([a-z]\w*)', source):
+        yield f"fixture {name}", ["session"] if scope else []
+    yield "pytest options", re.findall(r'add(?:option|ini)\(\s*"([^"]+)"', source)
+
+
+def names_in_json():
+    from etcdpilot.model import codec
+    from etcdpilot.model.events import Event
+    from etcdpilot.model.steps import Step
+
+    former = getattr(codec, "FORMER_NAMES", {})
+    for title, kinds in (("steps", Step), ("events", Event)):
+        present = [each.__name__ for each in typing.get_args(kinds)]
+        yield title, present + [name for name, now in former.items() if now in present]
+
+
+def names():
+    schema = json.loads(CliRunner().invoke(main, ["schema"]).stdout)
+    found = {}
+    parts = (commands(main, "etcdpilot"), keys(schema, "", schema), python_names(), names_in_json())
+    for part in parts:
+        for subject, words in part:
+            found.setdefault(subject, []).extend(words)
+    return found
+
+
+def first_member(path, adapted=lambda spec: spec):
+    """The texts of its files, and what its certificates are made from."""
+    from etcdpilot.model.codec import encode
+    from etcdpilot.model.observation import Marker
+    from etcdpilot.rendering.member_files import certificate_files, member_files
+    from etcdpilot.rendering.options import InitialCluster
+
+    package = "clusterfile" if importlib.util.find_spec("etcdpilot.clusterfile") else "spec"
+    load = importlib.import_module(f"etcdpilot.{package}.load").load
+    spec = adapted(load(Path(path).read_text(), "cluster.yaml", "/srv/cluster").spec)
+    member = spec.members[0]
+    peers = tuple((each.name, each.advertise_peer_urls) for each in spec.members)
+    marker = Marker(spec.name, member.name, "ab", ((member.name, "1"),), "hash", 0)
+    files = member_files(spec, member, InitialCluster("existing", "token", peers), marker)
+    return [encode(file) for file in (*certificate_files(spec, member), *files)]
+
+
+def members(paths):
+    return {Path(path).name: first_member(path) for path in paths}
+
+
+if __name__ == "__main__":
+    print(json.dumps(names() if sys.argv[1] == "names" else members(sys.argv[2:])))

@@ -1,0 +1,85 @@
+"""Records a release: `.venv/bin/python -m tests.released.record COMMIT`.
+
+It runs the code of that commit, and writes the folder tests/released/COMMIT, which the tests find
+by themselves. Commit the folder. Its keys belong to a cluster that existed for a minute.
+
+    names.txt       commands and flags, keys of the cluster file, Python names
+    output.txt      JSON fields, and the routes of the dashboard and the discovery service
+    examples/       its example cluster files, and in members.json what it writes on members
+    planned/        a directory after `plan --out`
+    built/          the same after `apply`, with backups, exports and the cache
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import socket
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.local.commands import Folder
+from tests.released.facts import write_facts
+from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, Program, unpack
+from tests.released.session import Session
+
+# Encrypted files contain these paths too, so they are the same on every machine.
+PLACE = Path("/tmp/etcdpilot-released")
+PORTS = range(31900, 31908)
+LEFT_OUT = shutil.ignore_patterns("etcd", "data", "*.log", "*.pid", "lock", ".*", "state-home")
+
+
+def record(tree: Path, target: Path) -> None:
+    assert ETCD is not None, NO_ETCD
+    shutil.copytree(ETCD.directory, PLACE / "etcd")
+    program = Program(tree, Folder.at(PLACE, ETCDPILOT_ETCD=str(PLACE / "etcd")))
+    session = Session(program, PLACE / "etcd", PORTS)
+    session.plan()
+    shutil.copytree(PLACE, target / "planned", ignore=LEFT_OUT)
+    session.build()
+    shutil.copytree(PLACE, target / "built", ignore=LEFT_OUT)
+    (target / "built" / "plan.json").unlink()
+    session.look()
+    session.end()
+    write_facts(target / "output.txt", session.facts)
+    write_facts(target / "names.txt", program.inspect("names"))
+    record_examples(program, target / "examples")
+
+
+def record_examples(program: Program, target: Path) -> None:
+    target.mkdir()
+    for path in (program.tree / "examples").glob("*.yaml"):
+        if "\nmembers:" in path.read_text():
+            shutil.copy(path, target)
+    found = program.inspect("members", *map(str, sorted(target.iterdir())))
+    lines = (f"{json.dumps(name)}: {json.dumps(files)}" for name, files in found.items())
+    (target / "members.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")
+
+
+def require_nothing_of_this_machine(folder: Path) -> None:
+    own = (f"{Path.home()}/", str(PROJECT), sys.prefix, f'"{socket.gethostname()}"')
+    for path in (each for each in folder.rglob("*") if each.is_file()):
+        if found := [text for text in own if text.encode() in path.read_bytes()]:
+            sys.exit(f"{path.relative_to(folder)} would contain {found[0]}. Nothing was recorded.")
+
+
+def main(commit: str) -> None:
+    with tempfile.TemporaryDirectory() as scratch:
+        tree, target = unpack(commit, Path(scratch) / "tree"), Path(scratch) / "record"
+        if tree is None:
+            sys.exit(f"git does not know the commit {commit}.")
+        PLACE.mkdir(mode=0o700)
+        try:
+            record(tree, target)
+        finally:
+            Folder.at(PLACE).destroy()
+        require_nothing_of_this_machine(target)
+        shutil.rmtree(HERE / commit, ignore_errors=True)
+        shutil.copytree(target, HERE / commit)
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 2 or not sys.argv[1].replace(".", "").isalnum():
+        sys.exit(__doc__)
+    main(sys.argv[1])
