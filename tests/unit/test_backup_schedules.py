@@ -180,7 +180,9 @@ async def test_collected_backups_contain_the_state_directory_and_may_be_older_th
     collect_one = AsyncMock(return_value=Saved(MANIFEST, ""))
     monkeypatch.setattr(collecting, "collect_one", collect_one)
     monkeypatch.setattr(take_over, "keep_state_copy", AsyncMock(return_value="no copy"))
+    monkeypatch.setattr("etcdpilot.etcd.v2_api.is_served", AsyncMock(return_value=True))
     found = [each async for each in collect(context, DirectoryStore(tmp_path / "store"))]
+    assert all("v2 keys" in each.warnings[0] for each in found if isinstance(each, Saved))
     assert [each.notes for each in found if isinstance(each, Saved)] == [("no copy",)] * 2
     expected = [(call.args[4], call.kwargs["is_present"]) for call in collect_one.call_args_list]
     assert expected == [(0xA, False), (0xB, True)]
@@ -385,7 +387,8 @@ access: {endpoints: [http://10.0.0.1:2379]}
 def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def take_backup(*_: object, **__: object) -> None: ...
+    async def take_backup(*_: object, **__: object) -> Saved:
+        return Saved(MANIFEST, "")
 
     async def prune(*arguments: object, **_: object) -> tuple[tuple[()], tuple[SimpleNamespace]]:
         assert arguments[1:3] == ("theirs", RetentionPolicy(daily=7))
