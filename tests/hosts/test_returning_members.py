@@ -15,8 +15,9 @@ from tests.hosts.test_adopting import ETCD, OLD, adopted
 
 
 @pytest.mark.parametrize("origin", ["built", "adopted"] if LONG else ["built"])
+@pytest.mark.parametrize("other", ["removed", "waits"] if LONG else ["removed"])
 def test_apply_stops_an_old_majority_also_on_a_host_that_has_left_the_cluster_file(
-    origin: str, three_hosts: Lab, tmp_path: Path
+    origin: str, other: str, three_hosts: Lab, tmp_path: Path
 ) -> None:
     three_hosts.clean(4)
     *hosts, spare = three_hosts.hosts
@@ -31,6 +32,8 @@ def test_apply_stops_an_old_majority_also_on_a_host_that_has_left_the_cluster_fi
         host.unplug()
     site.run("recover", "quorum", "--lost", replaced, "--lost", waiting, "--yes-i-mean", "prod")
     site.run("member", "replace", replaced, "--host", spare.address, "--yes", code=None)
+    if other == "removed":  # then no change is open, and neither host is in the cluster file
+        site.run("member", "remove", waiting, "--yes")
     for host in hosts[1:]:
         host.replug()
 

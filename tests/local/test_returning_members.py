@@ -96,6 +96,8 @@ def test_old_members_are_no_survivors_of_a_second_recovery(cluster: Restoring) -
     assert cluster.states()["etcd-0"] == "down"
     assert "still have their data" in cluster.run("recover", "quorum", "--yes", code=3).err
     shutil.rmtree(cluster.state / "members" / "etcd-0" / "data")
+    refused = cluster.run("apply", "--yes", code=3)
+    assert f"kill {cluster.members()['etcd-1']}" in refused.out + refused.err
     assert "has data left" in cluster.run("recover", "quorum", "--yes", code=3).err
 
 

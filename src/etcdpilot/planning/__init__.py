@@ -75,6 +75,7 @@ from etcdpilot.planning.returned import (
     returned_refusals,
     returned_warnings,
     set_aside_steps,
+    with_way_to_stop_returned,
 )
 from etcdpilot.planning.schedule import with_member_schedules
 from etcdpilot.planning.services import restarts_alone
@@ -120,7 +121,7 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
         refusals += source_refusals(inputs)
         refusals += room_refusals(wanted, observed)
     if refusals:
-        return plan_of(inputs, refusals=refusals)
+        return plan_of(inputs, refusals=with_way_to_stop_returned(refusals, inputs))
     if formed and would_not_meet(inputs):
         starting = start_plan(at_old_addresses(inputs))
         if starting.steps:
@@ -158,7 +159,7 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
     warnings += tls_migration_warnings(inputs) if formed else hardware_warnings(wanted, observed)
     changes = (*file_changes(inputs, steps), *consumer_changes(steps, inputs))
     return replace(
-        plan_of(inputs, steps, refusals, warnings),
+        plan_of(inputs, steps, with_way_to_stop_returned(refusals, inputs), warnings),
         changes=changes,
         new_client_urls=changes_client_urls(inputs, steps),
     )

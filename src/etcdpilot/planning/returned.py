@@ -7,9 +7,11 @@ members, and the others are freed.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
+from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import DataObservation, HostObservation
@@ -82,3 +84,22 @@ def returned_warnings(inputs: PlanningInput) -> Iterator[str]:
             f"cluster has accepted since then are not in {inputs.wanted.name}. They are only in the data that is "
             "renamed, which stays on the hosts."
         )
+
+
+def with_way_to_stop_returned(refusals: list[Refusal], inputs: PlanningInput) -> list[Refusal]:
+    """If the plan is refused for another reason, the old cluster must not run on until then."""
+    if not refusals:
+        return refusals
+    first, *others = refusals
+    return [replace(first, remedy="\n".join((first.remedy, *ways_to_stop(inputs)))), *others]
+
+
+def ways_to_stop(inputs: PlanningInput) -> Iterator[str]:
+    for name in returned_names(inputs):
+        machine, process = inputs.wanted.machine(name), inputs.observed.reachable[name].process
+        if process is None:
+            continue
+        command = f"systemctl disable --now {shlex.quote(machine.service.unit)}"
+        if inputs.wanted.kind is HostKind.LOCAL:
+            command = f"kill {process.pid}"
+        yield f"{name} runs with the data {BEFORE}. To stop it now, run on {machine.host}:\n    {command}"
