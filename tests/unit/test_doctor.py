@@ -27,6 +27,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.membership import Membership
 from etcdpilot.model.observation import Marker
 from etcdpilot.model.plans import PlannedStep, Refusal
+from etcdpilot.model.returned import ReturnedMember
 from etcdpilot.model.status import Backups, MissingSchedule
 from etcdpilot.model.steps import RestartMember
 from etcdpilot.observing import consumers
@@ -102,6 +103,11 @@ FAULTS: dict[str, Fault] = {
         cluster_evidence(member(2, read=Unknown("no answer within 2 s"))),
         "CLU-026",
         "m2",
+    ),
+    "members from before a recovery are back": (
+        cluster_evidence(returned=(ReturnedMember("m4", "abc", has_leader=True),)),
+        "CLU-027",
+        "cluster",
     ),
     "two members of three are down": (
         cluster_evidence(alone(1), dead(2), dead(3)),
