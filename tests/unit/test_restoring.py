@@ -15,6 +15,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from etcdpilot import planning
 from etcdpilot.applying import survivors
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.applying.survivors import SurvivorCollector
@@ -25,6 +26,7 @@ from etcdpilot.libs.snapshot.table_values import StoredLease
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.restore_steps import PrepareData, ProveRestored, SwitchToRestoredCluster
@@ -505,3 +507,15 @@ async def test_a_drill_of_a_file_succeeds_although_its_disk_can_only_be_read(
     nothing: Any = None
     await record_success(nothing, tmp_path / "copy.db", MANIFEST.proved(TAKEN))
     assert "copy.json: Read-only file system." in capsys.readouterr().err
+
+
+def test_a_cluster_id_that_this_cluster_never_had_is_refused_also_after_a_restore() -> None:
+    cluster = begun()
+    asyncio.run(carried_out(cluster, plan(cluster)))
+    inputs = cluster.inputs()
+    assert inputs.recorded.former_ids and not planning.plan(inputs).refusals
+    *others, (name, own) = inputs.observed.etcd.statuses
+    foreign = Known(replace(own.value, header=replace(own.value.header, cluster_id=0xF00)))
+    etcd = replace(inputs.observed.etcd, statuses=(*others, (name, foreign)))
+    refused = planning.plan(replace(inputs, observed=replace(inputs.observed, etcd=etcd))).refusals
+    assert [each.what for each in refused] == [f"{name} belongs to another cluster."]
