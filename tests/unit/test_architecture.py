@@ -153,3 +153,9 @@ def test_no_test_asserts_a_raft_term():
     for path in (ROOT / "tests").rglob("*.py"):
         if path != Path(__file__):
             assert not re.search(r"raft_term.*==|RAFT TERM.*==", path.read_text()), path
+
+
+def test_the_first_steps_of_a_new_cluster_do_not_wait_for_the_import_of_grpc():
+    """It is imported while the members start."""
+    program = "import sys, etcdpilot.applying.executor; sys.exit('grpc' in sys.modules)"
+    subprocess.run([sys.executable, "-c", program], check=True)

@@ -14,11 +14,8 @@ from etcdpilot.applying import (
     files,
     members,
     probing,
-    restoring,
     rotation,
     services,
-    space,
-    upgrades,
     users,
     versions,
 )
@@ -89,6 +86,8 @@ from etcdpilot.model.user_steps import (
     SaveUser,
 )
 
+Work = Awaitable[None] | AsyncIterator[str]
+
 
 class StepExecutor(StepContext):
     async def execute(self, step: Step) -> AsyncIterator[str]:
@@ -101,7 +100,7 @@ class StepExecutor(StepContext):
 
     def work_for(  # noqa: C901 - one case for each
         self, step: Step
-    ) -> Awaitable[None] | AsyncIterator[str]:
+    ) -> Work:
         """Steps that wait yield what they wait for."""
         match step:
             case CreateAuthorities():
@@ -150,32 +149,20 @@ class StepExecutor(StepContext):
                 return members.remove(step, self)
             case UpdateMember():
                 return members.update(step, self)
-            case SaveSnapshot():
-                return upgrades.save_snapshot(step, self)
-            case CheckStoredMembership():
-                return upgrades.check_member_tables(step, self)
-            case EnableDowngrade():
-                return upgrades.enable_downgrade(step, self)
-            case CancelDowngrade():
-                return upgrades.cancel_downgrade(self)
-            case SaveRaftSnapshots():
-                return upgrades.save_raft_snapshots(step, self)
-            case PrepareData():
-                return restoring.prepare(step, self)
-            case SwitchToRestoredCluster():
-                return restoring.switch_to_restored_cluster(step, self)
-            case ActivateRestoredData():
-                return restoring.place(step, self)
-            case ProveRestored():
-                return restoring.prove_restored(step, self)
-            case CompactHistory():
-                return space.compact(step, self)
-            case DefragmentMember():
-                return space.defragment(step, self)
-            case DisarmNoSpace():
-                return space.disarm(step, self)
-            case ProveWrite():
-                return space.prove_write(step, self)
+            case (
+                SaveSnapshot()
+                | CheckStoredMembership()
+                | EnableDowngrade()
+                | CancelDowngrade()
+                | SaveRaftSnapshots()
+            ):
+                return self.upgrade_work(step)
+            case (
+                PrepareData() | SwitchToRestoredCluster() | ActivateRestoredData() | ProveRestored()
+            ):
+                return self.restore_work(step)
+            case CompactHistory() | DefragmentMember() | DisarmNoSpace() | ProveWrite():
+                return self.space_work(step)
             case StartTimers():
                 return services.start_timers(step, self)
             case StopTimers():
@@ -197,5 +184,65 @@ class StepExecutor(StepContext):
                 | DisableAuthentication()
             ):
                 return users.change_users(step, self)
+            case _:
+                assert_never(step)
+
+    # Few changes have these steps, and their modules take long to import.
+
+    def upgrade_work(
+        self,
+        step: SaveSnapshot
+        | CheckStoredMembership
+        | EnableDowngrade
+        | CancelDowngrade
+        | SaveRaftSnapshots,
+    ) -> Work:
+        from etcdpilot.applying import upgrades
+
+        match step:
+            case SaveSnapshot():
+                return upgrades.save_snapshot(step, self)
+            case CheckStoredMembership():
+                return upgrades.check_member_tables(step, self)
+            case EnableDowngrade():
+                return upgrades.enable_downgrade(step, self)
+            case CancelDowngrade():
+                return upgrades.cancel_downgrade(self)
+            case SaveRaftSnapshots():
+                return upgrades.save_raft_snapshots(step, self)
+            case _:
+                assert_never(step)
+
+    def restore_work(
+        self, step: PrepareData | SwitchToRestoredCluster | ActivateRestoredData | ProveRestored
+    ) -> Work:
+        from etcdpilot.applying import restoring
+
+        match step:
+            case PrepareData():
+                return restoring.prepare(step, self)
+            case SwitchToRestoredCluster():
+                return restoring.switch_to_restored_cluster(step, self)
+            case ActivateRestoredData():
+                return restoring.place(step, self)
+            case ProveRestored():
+                return restoring.prove_restored(step, self)
+            case _:
+                assert_never(step)
+
+    def space_work(
+        self, step: CompactHistory | DefragmentMember | DisarmNoSpace | ProveWrite
+    ) -> Work:
+        from etcdpilot.applying import space
+
+        match step:
+            case CompactHistory():
+                return space.compact(step, self)
+            case DefragmentMember():
+                return space.defragment(step, self)
+            case DisarmNoSpace():
+                return space.disarm(step, self)
+            case ProveWrite():
+                return space.prove_write(step, self)
             case _:
                 assert_never(step)

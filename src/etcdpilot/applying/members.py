@@ -10,10 +10,8 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.applying.waits import answers, time_for_data
-from etcdpilot.etcd.cluster import Cluster
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import NotYet, Rejected, UnknownOutcome
-from etcdpilot.etcd.learners import added_as_voter
 from etcdpilot.model.answers import MemberEntry, MemberStatus
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
@@ -31,6 +29,7 @@ from etcdpilot.observing.members import ask, ask_only
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
+    from etcdpilot.etcd.cluster import Cluster
 
 PATIENCE = 60.0
 
@@ -49,6 +48,8 @@ async def add_learner(step: AddLearner, context: StepContext) -> AsyncIterator[s
     # The answer to the request may have been lost, and with it the client's own check.
     for entry in await entries(context.connection):
         if set(entry.peer_urls) & set(step.peer_urls) and not (entry.is_learner or entry.name):
+            from etcdpilot.etcd.learners import added_as_voter  # with gRPC
+
             raise added_as_voter(entry.id)
 
 
