@@ -23,6 +23,7 @@ from etcdpilot.hosts.wal import commit_all, forget_snapshots_after
 from etcdpilot.hosts.wal_extent import has_all_entries_after
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.tables import read_progress
+from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.observing.causes import words_of
 
@@ -130,6 +131,7 @@ async def play_out(copy: Path, etcd: Path | None) -> None:
         f"--listen-peer-urls=unix://{PEERS}",
     ]
     log = copy.with_name("etcd.log")
+    for_data = seconds_for(sum(path.stat().st_size for path in copy.rglob("*")))
     with own_process(log) as output, tempfile.TemporaryDirectory(prefix="etcdpilot-") as private:
         process = await asyncio.create_subprocess_exec(
             str(etcd.absolute()),
@@ -141,9 +143,10 @@ async def play_out(copy: Path, etcd: Path | None) -> None:
             cwd=private,
         )
         try:
-            await until_it_answers(process, Path(private) / CLIENTS, log)
+            async with asyncio.timeout(READY_SECONDS + for_data):
+                await until_it_answers(process, Path(private) / CLIENTS, log)
             process.send_signal(signal.SIGTERM)
-            await asyncio.wait_for(process.wait(), STOP_SECONDS)
+            await asyncio.wait_for(process.wait(), STOP_SECONDS + for_data)
         except TimeoutError:
             raise ClusterFailed(
                 "etcd did not apply the write-ahead log in time.", why=last_words(log)
@@ -165,13 +168,10 @@ def own_process(log: Path) -> Iterator[int]:
 
 async def until_it_answers(process: asyncio.subprocess.Process, place: Path, log: Path) -> None:
     """It answers clients only after it has applied its log and leads."""
-    async with asyncio.timeout(READY_SECONDS):
-        while not await says_version(place):
-            if process.returncode is not None:
-                raise ClusterFailed(
-                    "etcd does not start with a copy of the data.", why=last_words(log)
-                )
-            await asyncio.sleep(0.05)
+    while not await says_version(place):
+        if process.returncode is not None:
+            raise ClusterFailed("etcd does not start with a copy of the data.", why=last_words(log))
+        await asyncio.sleep(0.05)
 
 
 async def says_version(place: Path) -> bool:
