@@ -237,9 +237,10 @@ def test_one_command_repairs_a_local_cluster_with_expired_certificates(
     cluster.begin_with(3)
     cluster.expire_all_certificates()
     cluster.restart_all_and_expect_unhealthy()
-    assert "ended" in cluster.run("pki", "status", code=1).out
+    assert "expired" in cluster.run("pki", "status", code=1).out
     moments = EVERY_MOMENT if LONG else ("before:6",)
     if LONG:
+        cluster.check_after_kill = lambda: None  # there is no quorum until the rescue is complete
         cluster.run_with_kills("pki", "rescue", "--yes", moments=moments)
     else:
         cluster.kill_at_each_then_finish(moments, "pki", "rescue", "--yes")
