@@ -40,12 +40,11 @@ def beside_a_writer(
     term: Callable[[], int],
 ) -> Noticed:
     """`start` starts the writer's process. `term` asks the cluster for its raft term."""
+    before = term()
     with scratch() as folder:
         writer = LoadProcess(endpoints, folder / "load.json", keys=keys, rate=RATE).begin(start)
         try:
-            before = term()
             seconds = timed(change)
-            elections = term() - before
             time.sleep(0.5)  # for the answers to the last writes
             seen = writer.end()
         finally:
@@ -55,7 +54,7 @@ def beside_a_writer(
         seen["longest_gap"] * 1000,
         seen["repeats"],
         seen["most_repeats_of_one"],
-        elections,
+        term() - before,
         sum(len(seen[each]) for each in WRONG) + seen["given_up"],
     )
 
