@@ -89,3 +89,27 @@ def test_entries_behind_a_damaged_record_are_given_up_only_with_the_flag(
     said = cluster.run(*shlex.split(advice)[1:], "--yes").out
     assert "are missing" in " ".join(said.partition("is restored")[2].split())
     assert recovered(cluster) == 20
+
+
+def test_the_log_of_a_member_that_is_left_out_as_damaged_counts_too(cluster: Restoring) -> None:
+    """Its database is useless, but no other log has the last write."""
+    up(cluster, NEWEST)
+    cluster.kill("etcd-0")
+    until(lambda: cluster.run("ctl", "--", "put", "/app/last", "1", code=None).code == 0, 60)
+    cluster.kill("etcd-1")
+    lose(cluster, "etcd-2")
+    database = member_of(cluster, "etcd-1") / "snap" / "db"
+    intact = database.read_bytes()
+    database.write_bytes(b"x" * len(intact))
+
+    refused = cluster.run("recover", "quorum", "--lost", "etcd-1", "--yes", code=3).err
+    assert "the WAL of etcd-1 goes up to index" in " ".join(refused.split())
+    other_data, with_loss = (
+        shlex.split(line)[1:] for line in refused.splitlines() if "etcdpilot recover" in line
+    )
+    assert with_loss[2:] == ["--lost", "etcd-1", "--accept-data-loss"]
+    before = cluster.identities()
+    assert cluster.run(*other_data, "--yes", code=None).code and cluster.identities() == before
+    database.write_bytes(intact)
+    cluster.run(*other_data, "--yes")
+    assert recovered(cluster) == 1

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -39,7 +39,10 @@ TERMS = Terms(of_another=True)  # it comes from the member itself
 @dataclass
 class SurvivorCollector:
     """`running` and `stopped`: names of members. `gather` yields progress; the result is in
-    `found`, and in `logs` how far the log of each member goes, also if it cannot be used."""
+    `found`, and in `logs` how far the log of each member goes, also if it cannot be used.
+
+    `left_out`: members whose data must not be used. Their logs are in `logs_left_out`.
+    """
 
     running: tuple[str, ...]
     stopped: tuple[str, ...]
@@ -49,9 +52,11 @@ class SurvivorCollector:
     state: StateFolder
     clock: Clock
     floor: RevisionFloor
+    left_out: tuple[str, ...] = ()
     found: list[Survivor] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)
     logs: dict[str, LogEnd] = field(default_factory=dict)
+    logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
 
     async def gather(self) -> AsyncIterator[str]:
         for name in (*self.running, *self.stopped):
@@ -75,6 +80,12 @@ class SurvivorCollector:
                 self.failed.append(f"{name}: {missing}")
             else:
                 self.found.append(survivor)
+        for name in self.left_out:
+            yield f"reading the log of {name}, which is left out"
+            try:
+                self.logs_left_out[name] = await self.log_of(name)
+            except EtcdpilotError as error:
+                yield f"the log of {name} cannot be read: {error.what}"
 
     def discard(self) -> None:
         """Delete the copies. The data of the members is not changed."""
@@ -94,23 +105,32 @@ class SurvivorCollector:
         path = self.state.backups / saved.manifest.snapshot_name
         return await self.survivor(name, path, (0, 0), note)
 
-    async def from_copy(self, name: str) -> Survivor:
+    @asynccontextmanager
+    async def copy_of(self, name: str) -> AsyncIterator[Path]:
+        """A temporary copy of the member's data directory."""
         folder = recovery_folder(self.state) / name
         shutil.rmtree(folder, ignore_errors=True)
-        snapshot = folder.with_name(f"{name}.db")
         host = await self.hosts.host(name)
         try:
             await host.copy_data(self.wanted.machine(name).paths.data, folder / "data")
-            log = await asyncio.to_thread(log_end, folder / "data" / "member" / "wal")
-            self.logs[name] = log
-            if not (folder / "data" / "member" / "snap" / "db").exists():
+            yield folder / "data"
+        finally:
+            await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+
+    async def log_of(self, name: str) -> LogEnd:
+        async with self.copy_of(name) as data:
+            return await asyncio.to_thread(log_end, data / "member" / "wal")
+
+    async def from_copy(self, name: str) -> Survivor:
+        snapshot = recovery_folder(self.state) / f"{name}.db"
+        async with self.copy_of(name) as data:
+            log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
+            if not (data / "member" / "snap" / "db").exists():
                 raise ClusterFailed(
                     f"The database is missing in the data of {name}.",
                     why="There is no file member/snap/db.",
                 )
-            note, last = await as_snapshot(folder / "data", await self.etcd_of(name), snapshot)
-        finally:
-            await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+            note, last = await as_snapshot(data, await self.etcd_of(name), snapshot)
         if not note and (not log.is_certain or last < (log.term, log.index)):
             note = f"Its write-ahead log is damaged after raft index {last[1]}."
         return await self.survivor(name, snapshot, last, note)

@@ -41,6 +41,18 @@ def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
     return Survivors(running, stopped)
 
 
+def left_out_with_data(inputs: PlanningInput, lost: tuple[str, ...]) -> tuple[str, ...]:
+    """Members that were declared lost, although their hosts answer and have data of this cluster.
+    A member with a damaged database can still have the only log with the last writes."""
+    return tuple(
+        name
+        for name, host in inputs.observed.reachable.items()
+        if name in lost
+        and host.data.has_member
+        and host.data.cluster_id == inputs.recorded.cluster_id
+    )
+
+
 def quorum_refusals(inputs: PlanningInput, lost: tuple[str, ...]) -> Iterator[Refusal]:
     """Refused if the cluster has a quorum or may get it back, or if no member has data."""
     observed = inputs.observed

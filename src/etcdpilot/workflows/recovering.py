@@ -29,7 +29,7 @@ from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.comparing import Comparison, compared
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.observing.restoring import Terms, judged_source, known_clusters, require_unchanged
-from etcdpilot.planning.recovering import find_survivors, quorum_refusals
+from etcdpilot.planning.recovering import find_survivors, left_out_with_data, quorum_refusals
 from etcdpilot.planning.restoring import restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
@@ -189,6 +189,7 @@ async def look_for_survivors(context: ClusterContext, options: RestoreOptions) -
         context.state,
         context.clock,
         recorded_floor(context, raises=not options.keep_revisions),
+        left_out_with_data(inputs, options.lost),
     )
 
 
@@ -216,22 +217,36 @@ def accepted_loss(
     gathering: SurvivorCollector, chosen: Survivor, named: str | None, options: RestoreOptions
 ) -> tuple[str, ...]:
     """What the logs of the survivors hold, and the chosen data does not. Refused unless the user
-    has accepted that. Whoever names a member has decided against the logs of the others."""
-    logs = {name: log for name, log in gathering.logs.items() if named in (None, name)}
+    has accepted that. Whoever names a member has decided against the logs of the others. Of a
+    member that is left out as damaged, only the entries that were found count."""
+    ahead = {name: log for name, log in gathering.logs_left_out.items() if log.goes_beyond(chosen)}
+    logs = {name: log for name, log in (gathering.logs | ahead).items() if named in (None, name)}
     lost = tuple(losses(chosen, logs))
     if not lost or options.accept_data_loss:
         return lost
-    words = [word for name in options.lost for word in ("--lost", name)]
-    words += ["--member", named] if named else []
-    words += ["--keep-revisions"] if options.keep_revisions else []
+    remedy = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
+    if ahead and not named:
+        newest = max(ahead, key=lambda name: (ahead[name].term, ahead[name].index))
+        swapped = tuple(chosen.name if name == newest else name for name in options.lost)
+        remedy = (
+            f"To try the data of {newest} instead, leave out {chosen.name}. If that data cannot be used, nothing is "
+            f"changed:\n    {command_of(replace(options, lost=swapped), None)}"
+        )
     raise Refused(
         "The recovery would lose writes that may have been acknowledged. Nothing was changed.",
         why="\n".join(lost),
-        remedy="If the cause above can be removed, such as a full disk on this machine, do that and run this again.\n"
+        remedy=f"{remedy}\n"
         f"A backup is better if its revision is above {chosen.source.revision}:\n    etcdpilot backup list\n"
         "To recover without these writes, which then remain only in the renamed data:\n"
-        f"    etcdpilot {options.verb} {shlex.join((*words, '--accept-data-loss'))}",
+        f"    {command_of(options, named)} --accept-data-loss",
     )
+
+
+def command_of(options: RestoreOptions, named: str | None) -> str:
+    words = [word for name in options.lost for word in ("--lost", name)]
+    words += ["--member", named] if named else []
+    words += ["--keep-revisions"] if options.keep_revisions else []
+    return f"etcdpilot {options.verb} {shlex.join(words)}".rstrip()
 
 
 @dataclass(frozen=True, slots=True)
