@@ -79,6 +79,16 @@ def test_each_restore_goes_above_the_one_before(cluster: Restoring, etcd: Etcd) 
     restores_above(cluster, seen, "old.db")
 
 
+def test_a_cluster_that_was_built_again_goes_above_its_predecessor(cluster: Restoring) -> None:
+    """Its members answer with a low revision, and its state directory has no record."""
+    up(cluster, NEWEST, 1)
+    saved(cluster)
+    seen = restores_above(cluster, write(cluster), "s.db")
+    cluster.run("destroy", "--yes-i-mean", "dev")
+    up(cluster, NEWEST, 1)
+    restores_above(cluster, seen, "s.db", "--of-another-cluster")
+
+
 @in_the_long_form
 def test_revisions_that_the_cluster_has_left_behind_still_count(cluster: Restoring) -> None:
     """After `--keep-revisions`, and after a restore by a release that kept no record of them."""

@@ -26,15 +26,19 @@ class RevisionFloor:
     `unrecorded_restores`: those of earlier releases of etcdpilot. Each has added up to BUMP.
     `raises`: False if the user keeps the revision of the snapshot.
     `by_etcd`: whether the restore tool of the cluster's release can raise it.
+    `by_clock`: the bound for a snapshot of another cluster, whose later revisions are unknown. That
+    may be this cluster before it was destroyed and built again, with the same clients.
     """
 
     seen: int = 0
     unrecorded_restores: int = 0
     raises: bool = True
     by_etcd: bool = True
+    by_clock: int = 0
 
-    def highest(self, of_snapshot: int) -> int:
-        return max(self.seen, of_snapshot + self.unrecorded_restores * BUMP)
+    def highest(self, of_snapshot: int, *, of_another: bool = False) -> int:
+        known = max(self.seen, of_snapshot + self.unrecorded_restores * BUMP)
+        return max(known, self.by_clock) if of_another else known
 
 
 def revision_by_clock(now: datetime) -> int:

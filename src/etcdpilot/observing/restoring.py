@@ -50,17 +50,19 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
     verdict = verify(path, Expected(manifest=terms.manifest))
     require_sound(verdict, name, terms)
     assert verdict.snapshot is not None
-    seen = floor.highest(verdict.snapshot.current_revision)
     try:
         with BoltFile.open(path) as database:
             tables = read_tables(database)
+            of_another = is_of_another_cluster(tables, terms)
+            seen = floor.highest(verdict.snapshot.current_revision, of_another=of_another)
             live = live_names(database)
             bump = seen + BUMP - (last_revision(database) or 0) if floor.raises else 0
             keys = keys_after_restore(database, live, bump, by_etcd=floor.by_etcd)
             programs = find_programs(live)
     except Corrupt as wrong:
         raise damaged(name, str(wrong)) from None
-    require_same_cluster(tables, name, terms)
+    if of_another and not terms.of_another:
+        raise of_another_cluster(tables, name, terms)
     progress = tables.progress
     return RestoreSource(
         path=str(path.absolute()),
@@ -106,19 +108,20 @@ def damaged(name: str, why: str) -> Refused:
     )
 
 
-def require_same_cluster(tables: Tables, name: str, terms: Terms) -> None:
+def is_of_another_cluster(tables: Tables, terms: Terms) -> bool:
     """A snapshot from before an earlier restore also belongs to this cluster. If the file does not
     contain enough to decide, it is accepted."""
-    if not terms.clusters or terms.of_another:
-        return
+    if not terms.clusters:
+        return False
     written = terms.manifest.cluster_id if terms.manifest else None
     if written is not None and as_hex(written) in terms.clusters:
-        return
-    answers = [is_of_cluster(tables, int(each, 16)) for each in terms.clusters]
-    if any(answer is not False for answer in answers):
-        return
+        return False
+    return all(is_of_cluster(tables, int(each, 16)) is False for each in terms.clusters)
+
+
+def of_another_cluster(tables: Tables, name: str, terms: Terms) -> Refused:
     members = ", ".join(each.name or as_hex(each.id) for each in tables.members)
-    raise Refused(
+    return Refused(
         f"{name} is a snapshot of another cluster. Nothing was changed.",
         why=f"Its member list ({members}) does not belong to this cluster, whose ID is or was "
         f"{', '.join(terms.clusters)}.",

@@ -38,5 +38,5 @@ async def present_floor(context: ClusterContext, *, raises: bool) -> RevisionFlo
         and as_hex(status.value.cluster_id) == context.identity.cluster_id
         and not status.value.is_learner
     ]
-    present = max(revisions, default=revision_by_clock(context.clock.now()))
-    return replace(floor, seen=max(floor.seen, present))
+    by_clock = revision_by_clock(context.clock.now())
+    return replace(floor, seen=max(floor.seen, max(revisions, default=by_clock)), by_clock=by_clock)
