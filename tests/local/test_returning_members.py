@@ -12,6 +12,7 @@ import pytest
 
 from lab.probes import until
 from tests.etcd_versions import every_line
+from tests.local.changing import KILLED
 from tests.local.restoring import Restoring, in_the_long_form
 from tests.local.test_recover_quorum import keys, put
 from tests.local.test_restore import NEWEST, require_healthy, up
@@ -94,6 +95,7 @@ def test_old_members_are_no_survivors_of_a_second_recovery(cluster: Restoring) -
     let_the_old_cluster_write(cluster)
     cluster.kill("etcd-0")
     assert cluster.states()["etcd-0"] == "down"
+    assert "old" not in cluster.run("kv", "ls", code=6).out
     assert "still have their data" in cluster.run("recover", "quorum", "--yes", code=3).err
     shutil.rmtree(cluster.state / "members" / "etcd-0" / "data")
     refused = cluster.run("apply", "--yes", code=3)
@@ -138,3 +140,30 @@ def test_a_voter_whose_machine_goes_back_to_the_old_data_is_replaced(cluster: Re
     assert "etcdpilot member replace etcd-2" in finding(cluster)["remedy"]
     cluster.run("member", "replace", "etcd-2", "--yes")
     require_healthy(cluster)
+
+
+def test_members_that_joined_after_the_state_was_copied_serve_keys(cluster: Restoring) -> None:
+    with while_the_majority_is_away(up(cluster, NEWEST)):
+        cluster.run("recover", "quorum", *WITHOUT)
+    identity = cluster.state / "identity.json"
+    outdated = identity.read_bytes()
+    cluster.run("apply", "--yes")
+    put(cluster, "new")
+    identity.write_bytes(outdated)
+    cluster.kill("etcd-0")
+    until(lambda: "new" in cluster.run("kv", "ls", code=None).out, 30)
+    assert "new" in keys(cluster)
+
+
+def test_doctor_advises_to_continue_an_interrupted_restore(cluster: Restoring) -> None:
+    """The members are stopped and still have their old data, but have not come back."""
+    up(cluster, NEWEST, 1)
+    cluster.run("backup", "save")
+    assert cluster.run_and_kill("after:4", "restore", "latest", "--yes").code == KILLED
+    findings = cluster.run("doctor", "-o", "json", code=1).document["findings"]
+    assert "CLU-027" not in {each["rule"] for each in findings}
+    (advice,) = {
+        each["remedy"].splitlines()[-1] for each in findings if each["severity"] == "critical"
+    }
+    cluster.run(*advice.split()[1:], "--yes")
+    require_healthy(cluster, 1)

@@ -75,12 +75,25 @@ def without_old_members(chosen: SelectedCluster) -> tuple[str, ...]:
     state = StateFolder(chosen.state)
     if not state.was_restored:
         return chosen.wanted.client_urls
+    import asyncio
+
     from etcdpilot.observing.recorded_state import may_have_missed_a_restore
 
-    old = may_have_missed_a_restore(state, chosen.wanted.names)
+    if not may_have_missed_a_restore(state, chosen.wanted.names):
+        return chosen.wanted.client_urls
+    old = asyncio.run(avoided_members(chosen)) & chosen.wanted.names
     urls = {url for name in old for url in chosen.wanted.member(name).advertise_client_urls}
     own = tuple(url for url in chosen.wanted.client_urls if url not in urls)
     return own or chosen.wanted.client_urls
+
+
+async def avoided_members(chosen: SelectedCluster) -> frozenset[str]:
+    from etcdpilot.observing.members import reconsider_avoided
+    from etcdpilot.workflows import opening
+
+    async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+        await reconsider_avoided(context.connection)
+        return context.connection.avoided
 
 
 def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[str, str]:
@@ -169,9 +182,11 @@ async def run_through_hosts(
     from contextlib import suppress
 
     from etcdpilot.backups.source import choose_source
+    from etcdpilot.observing.members import reconsider_avoided
     from etcdpilot.workflows import opening
 
     async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+        await reconsider_avoided(context.connection)
         avoided, members = context.connection.avoided, context.wanted.members
         members = tuple(each for each in members if each.name not in avoided) or members
         if takes_one_endpoint(argv[1:]):

@@ -37,6 +37,18 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
+def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
+    if evidence.desired and (verb := evidence.desired.restoring):
+        yield Finding(
+            "TOOL-001",
+            Severity.CRITICAL,
+            CLUSTER,
+            f"`etcdpilot {verb}` is not finished.",
+            "It has stopped the old cluster, and has not seen the new one start yet.",
+            f"Unless it still runs, continue it:\n    etcdpilot {verb}",
+        )
+
+
 def lost_data(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, what in evidence.desired.lost if evidence.desired else ():
         yield Finding(
@@ -71,7 +83,7 @@ def refused(evidence: ClusterEvidence) -> Iterator[Finding]:
 def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Steps that only start members are left out: another finding reports already that these are
     down."""
-    if evidence.desired is None or evidence.desired.is_changing:
+    if evidence.desired is None or evidence.desired.is_changing or evidence.desired.restoring:
         return
     steps = [each.step for each in evidence.desired.plan.steps]
     steps = [step for step in steps if not isinstance(step, StartMembers)]

@@ -30,6 +30,7 @@ NOT_SHOWN = (
 # Of two findings of the same severity, the one whose rule comes first is shown first: causes before
 # their consequences.
 RULES: tuple[Rule, ...] = (
+    desired.unfinished_restore,
     *returned.RULES,
     *identity.RULES,
     *desired.RULES,
@@ -52,6 +53,9 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     """Everything that is wrong, the worst first."""
     if evidence.desired and evidence.desired.being_destroyed:
         found = found_by((desired.refused,), evidence)
+    elif evidence.desired and evidence.desired.restoring and evidence.desired.lost:
+        # The members have old data or none, because the restored data is not in its place yet.
+        found = found_by((desired.unfinished_restore,), evidence)
     elif evidence.desired and not evidence.desired.exists:
         found = found_by(desired.BEFORE_THE_FIRST_START, evidence)
     else:

@@ -343,8 +343,8 @@ DIAGNOSES: dict[str, Explanation] = {
     "TOOL-001": Explanation(
         "A change was interrupted",
         "The last change of the cluster stopped in the middle of a step, and there are steps left.",
-        "The cluster works, but only a part of the change is done.",
-        "`etcdpilot apply` finishes it.",
+        "Only a part of the change is done. In the middle of a restore or recovery, the cluster is down.",
+        "`etcdpilot apply` finishes it. A restore or recovery is finished by its own command.",
     ),
     "TOOL-002": Explanation(
         "The cluster differs from its cluster file",

@@ -157,6 +157,7 @@ class DesiredState:
     interrupted: str = ""  # the step at which the last change ended
     is_changing: bool = False  # a command changes the cluster at this moment
     needs_directory: bool = False  # new releases of etcd come from a directory that the user names
+    restoring: str = ""  # the command that has stopped the old cluster, and is not finished
 
 
 @dataclass(frozen=True, slots=True)

@@ -91,6 +91,15 @@ async def ask_only(connection: ClusterConnection, names: tuple[str, ...]) -> Etc
     return EtcdObservation(Unknown("it was not asked"), statuses)
 
 
+async def reconsider_avoided(connection: ClusterConnection) -> None:
+    """If no recorded member listens, use avoided ones that answer with this cluster's ID. They may
+    have joined after the state directory was written, for example from another copy of it."""
+    avoided = connection.avoided
+    recorded = tuple(connection.endpoints.keys() - avoided)
+    if avoided and recorded and not await connection.listening(only=recorded):
+        await ask_only(connection, tuple(avoided))
+
+
 def time_to_answer(connection: ClusterConnection, patience: float) -> float:
     """Distant members get more time, and those that have to check a password first."""
     login = LOGIN_SECONDS if connection.user else 0.0

@@ -233,6 +233,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot.planning.building import hardware_shortcomings
     from etcdpilot.planning.data import lost_data
     from etcdpilot.state.journal import entries
+    from etcdpilot.state.restores import begun
     from etcdpilot.state.runs import runs
     from etcdpilot.workflows.status import known_backups
     from etcdpilot.workflows.upgrade import has_own_directory
@@ -241,10 +242,12 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     unfinished = last.step if last is not None and last.event == "started" else ""
     run = next(runs(context.state.root, 1), None)
     is_changing = run is not None and run.running
+    restore = begun(context.state)
     return DesiredState(
         plan=planning.plan(inputs),
         exists=inputs.has_formed,
         being_destroyed=inputs.being_destroyed,
+        restoring=restore.verb if restore else "",
         zones=tuple((member.name, member.zone) for member in context.wanted.members),
         lost=tuple(lost_data(inputs).items()) if inputs.has_formed else (),
         hardware=tuple(hardware_shortcomings(context.wanted, inputs.observed)),

@@ -40,6 +40,7 @@ class KeyCluster:
 
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
+        from etcdpilot.observing.members import reconsider_avoided
         from etcdpilot.workflows import external, opening
 
         chosen = choose_cluster(self.file, self.state, self.external)
@@ -49,6 +50,7 @@ class KeyCluster:
         else:
             async with opening.open_cluster(chosen.wanted, chosen.state) as context:
                 self.external.log_in(context.connection)
+                await reconsider_avoided(context.connection)
                 yield context.connection
 
     @asynccontextmanager
