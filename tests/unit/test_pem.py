@@ -49,6 +49,11 @@ def test_a_certificate_that_was_commented_out_is_not_trusted():
         assert pem.certificates(first + TWO.certificate_pem) == TWO.certificate_pem
 
 
+def test_a_certificate_that_was_joined_to_a_comment_is_not_left_out_silently():
+    with pytest.raises(pem.PemError, match="begins in a comment"):
+        pem.certificates(ONE.certificate_pem + b"# end of the old CA" + TWO.certificate_pem)
+
+
 @pytest.mark.parametrize("form", ["PKCS8", "TraditionalOpenSSL"])
 def test_an_encrypted_key_opens_with_its_passphrase_in_any_form(form):
     encrypted = RSA.private_bytes(

@@ -139,8 +139,8 @@ def pem_blocks(text: str, *, may_be_plain: bool) -> Iterator[Block]:
             raise damaged(text, begin.start(), "has no END line")
         line_before = re.split("[\r\n]", text[position : begin.start()])[-1]
         position = end.end()
-        if line_before.strip(" \t\ufeff\ufffd").startswith("#"):
-            continue  # commented out
+        if is_commented_out(line_before, begin, end):
+            continue
         body = text[begin.end() : end.start()]
         try:
             der = binascii.a2b_base64("".join(HEADER.sub("", body).split()), strict_mode=True)
@@ -154,6 +154,17 @@ def pem_blocks(text: str, *, may_be_plain: bool) -> Iterator[Block]:
         )
         yield Block(begin[2].removeprefix("X509 "), der, tuple(HEADER.findall(body)), is_plain)
     require_no_marker(text, position, len(text))
+
+
+def is_commented_out(line_before: str, begin: re.Match[str], end: re.Match[str]) -> bool:
+    """PemError if the block may instead have been joined to a comment without a line end."""
+    comment = line_before.strip(" \t\ufeff\ufffd")
+    if not comment.startswith("#"):
+        return False
+    if comment.strip("# \t") and "#" not in begin.string[begin.end() : end.start()]:
+        what = "begins in a comment. Put a line end before BEGIN, or delete the block"
+        raise damaged(begin.string, begin.start(), what)
+    return True
 
 
 def require_no_marker(text: str, start: int, end: int) -> None:
