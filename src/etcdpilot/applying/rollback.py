@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import AsyncIterator, Iterable
+from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.applying.context import RollbackState, StepContext
 from etcdpilot.applying.last_runs import record_local_releases, record_next_release
 from etcdpilot.applying.waits import answers
 from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.libs import pem
 from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.files import FileToWrite
@@ -52,7 +54,15 @@ async def as_it_is(name: str, coming: FileToWrite, context: StepContext) -> File
             pieces.append(b"\n" if len(parts) > 1 else b"")
     except FileNotFoundError:
         return None
-    return replace(coming, data=b"".join(pieces)) if parts else None
+    return without_leaked_key(replace(coming, data=b"".join(pieces))) if parts else None
+
+
+def without_leaked_key(file: FileToWrite) -> FileToWrite:
+    """A certificate file that other users can read does not get a private key back."""
+    if file.mode & 0o077 and pem.mentions_key(file.data):
+        with suppress(pem.PemError):  # a damaged file must not prevent the rollback of the others
+            return replace(file, data=pem.certificates(file.data))
+    return file
 
 
 async def keep_programs(name: str, context: StepContext) -> None:

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.rollback import as_it_is
 from etcdpilot.applying.trust import anchors, listeners
-from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.files import FileToWrite
@@ -73,7 +72,7 @@ async def replace_and_prove(
     failed = await failed_handshake(ports, context)
     if failed is None:
         return
-    await host.write([without_leaked_key(file) for file in previous if file], user=user)
+    await host.write([file for file in previous if file], user=user)
     raise ClusterFailed(
         f"{name} cannot serve its new certificate. Its previous certificate and key were restored.",
         why=f"{failed}.\nNo other member was changed after it.",
@@ -93,10 +92,3 @@ async def failed_handshake(
             break
         await context.clock.sleep(PAUSE_SECONDS)
     return failed
-
-
-def without_leaked_key(file: FileToWrite) -> FileToWrite:
-    """A file that all users can read gets back only its certificates."""
-    if not file.mode & 0o077:
-        return file
-    return FileToWrite(file.path, file.mode, file.owner, clean_pem(file.data, file.path))

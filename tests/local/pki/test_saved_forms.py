@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 import pytest
+import yaml
 
 from tests.local.pki.test_certificates_of_others import (
     GIVEN,
@@ -81,3 +82,28 @@ def test_a_certificate_that_does_not_work_reaches_one_member_and_is_taken_back(c
     ended = cluster.run("apply", "--yes", code=6)
     assert "a cannot serve its new certificate" in ended.err
     assert installed(cluster) == before and cluster.is_healthy()
+
+
+def test_a_certificate_is_taken_back_although_another_file_of_the_member_is_damaged(
+    cluster, newest
+):
+    outside = begun(cluster, newest, "root.crt")
+    rewrite(cluster.tls("a", "peer.crt"), lambda pem: pem + pem[:100])  # etcd reads the first block
+    before = installed(cluster)
+    outside.pair_with_unknown_extension("a", LOOPBACK)
+    assert "a cannot serve its new certificate" in cluster.run("apply", "--yes", code=6).err
+    assert installed(cluster) == before and cluster.is_healthy()
+
+
+def test_a_member_that_is_rolled_back_does_not_get_a_leaked_key_back(cluster, newest):
+    begun(cluster, newest, "root.crt")
+    key = (cluster.path / "pki" / "a.key").read_bytes()
+    for name in NAMES:
+        rewrite(cluster.tls(name, "server.crt"), lambda pem: pem + key)
+    file = cluster.path / "cluster.yaml"
+    written = yaml.safe_load(file.read_text())
+    written["etcd"]["options"] = {"log-outputs": str(cluster.path / "missing" / "log")}
+    file.write_text(yaml.safe_dump(written))
+    said = cluster.run("apply", "--yes", code=6).err
+    (name,) = (each for each in NAMES if f"{each} did not start with the new" in said)
+    assert b"PRIVATE" not in cluster.tls(name, "server.crt").read_bytes()
