@@ -14,8 +14,10 @@ from etcdpilot.files.writing import Owner, write_private
 from etcdpilot.model.certificates import CertificateFacts
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.recorded_state import IssuedClient
+from etcdpilot.rendering.consumer_trust import certificates_of_others, known_of
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.rotation import all_authorities
 
 LARGEST = 1 << 20
 
@@ -91,15 +93,31 @@ def follow_trust(state: StateFolder) -> None:
 
 def clients_to_follow(state: StateFolder) -> tuple[IssuedClient, ...]:
     """Clients whose `ca.crt` is outdated, or not on this machine."""
-    trusted = state.client_ca.read_bytes()
+    return tuple(
+        client
+        for client in issued_clients(state.root)
+        if not has_present_authorities(Path(client.directory) / "ca.crt", state)
+    )
 
-    def follows(client: IssuedClient) -> bool:
-        try:
-            return read_regular(Path(client.directory) / "ca.crt") == trusted
-        except OSError:
-            return False
 
-    return tuple(client for client in issued_clients(state.root) if not follows(client))
+def other_authorities(path: Path, state: StateFolder) -> str:
+    """The CAs in a client's file that were never those of this cluster."""
+    ever = known_of(text for _, text in all_authorities(state.root))
+    return certificates_of_others(trust_text(path), ever)
+
+
+def has_present_authorities(path: Path, state: StateFolder) -> bool:
+    """Whether a client's file has the present CAs of this cluster, and no former one."""
+    wanted = known_of((state.client_ca.read_text(), other_authorities(path, state)))
+    return known_of((trust_text(path),)) == wanted
+
+
+def trust_text(path: Path) -> str:
+    """Empty if it cannot be read."""
+    try:
+        return read_regular(path).decode(errors="surrogateescape")
+    except OSError:
+        return ""
 
 
 def authorities_ever(state: StateFolder) -> set[bytes]:

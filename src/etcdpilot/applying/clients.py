@@ -14,8 +14,8 @@ from etcdpilot.applying.client_files import (
     NewFile,
     issued_certificate,
     make_directory_for,
+    other_authorities,
     owner_of,
-    read_regular,
     write_files,
 )
 from etcdpilot.files.writing import Owner
@@ -29,10 +29,8 @@ from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.recorded_state import IssuedClient
 from etcdpilot.rendering.certificate_files import client_authority
-from etcdpilot.rendering.consumer_trust import certificates_of_others, known_of
 from etcdpilot.state.clients import issued_clients, issued_to, note_client
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.rotation import all_authorities
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -82,7 +80,7 @@ def issue_client(
     options = with_kept_subject(options, before)
     owner = options.owner or owner_of(before)
     replaced = issued_certificate(before, options.certificate)
-    others = other_authorities(options, state, renews=before is not None)
+    others = kept_authorities(options, state, renews=before is not None)
     issued = issue(signer(wanted, state), specification(wanted, options), now)
     facts = read_certificate(issued.certificate_pem)
     client = IssuedClient(
@@ -202,15 +200,10 @@ def signer(wanted: ClusterSpec, state: StateFolder):  # type: ignore[no-untyped-
         ) from None
 
 
-def other_authorities(options: ClientOptions, state: StateFolder, *, renews: bool) -> bytes:
+def kept_authorities(options: ClientOptions, state: StateFolder, *, renews: bool) -> bytes:
     """The CAs of others in the client's `ca.crt`, which a renewal keeps. Refused for a new client,
     because the file belongs to somebody else."""
-    try:
-        there = read_regular(options.trusted).decode(errors="surrogateescape")
-    except OSError:
-        return b""
-    ever = (text for _, text in all_authorities(state.root))
-    others = certificates_of_others(there, known_of(ever))
+    others = other_authorities(options.trusted, state)
     if renews:
         return others.encode()
     if others and not options.force:

@@ -397,16 +397,22 @@ def rotated_text(
 
 def trust_lines(state: StateFolder) -> list[str]:
     """Which clients' own `ca.crt` was updated, and which must be replaced by hand."""
-    from etcdpilot.applying.client_files import clients_to_follow
+    from etcdpilot.applying.client_files import clients_to_follow, other_authorities
     from etcdpilot.state.clients import issued_clients
 
     behind = clients_to_follow(state)
-    return [
-        f"    copy it to {client.name}, whose files were written to {client.directory}"
-        if client in behind
-        else f"    {client.directory}/ca.crt has the same content already. Copy it to where {client.name} runs."
-        for client in issued_clients(state.root)
-    ]
+
+    def advice(client: IssuedClient) -> str:
+        path = Path(client.directory) / "ca.crt"
+        is_mixed = bool(other_authorities(path, state))
+        if client not in behind:
+            what = "these CAs" if is_mixed else "the same content"
+            return f"{path} has {what} already. Copy it to where {client.name} runs."
+        if is_mixed:
+            return f"{path} of {client.name} also has CAs of others. Keep them, and replace only those of this cluster."
+        return f"copy it to {client.name}, whose files were written to {client.directory}"
+
+    return [f"    {advice(client)}" for client in issued_clients(state.root)]
 
 
 def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> str:

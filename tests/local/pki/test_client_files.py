@@ -18,6 +18,7 @@ from etcdpilot.applying.certificates import make_missing
 from etcdpilot.applying.client_files import clients_to_follow
 from etcdpilot.applying.clients import ClientOptions, issue_client, renew_clients
 from etcdpilot.applying.rotation import noted
+from etcdpilot.cli.pki_rotation import trust_lines
 from etcdpilot.files.writing import Owner, find_owner
 from etcdpilot.model.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.cluster import ClusterSpec
@@ -201,6 +202,9 @@ def test_a_ca_file_that_also_contains_other_authorities_is_not_overwritten(
     noted(AdvanceCaRotation((CLIENT, PEER), RotationPhase.TRUSTING), WANTED, state, NOW)
     assert own.read_bytes() == mixed
     assert [client.name for client in clients_to_follow(state)] == ["patroni"]
+    assert "Keep them" in trust_lines(state)[0]
+    own.write_bytes(other.client_ca.read_bytes() + state.client_ca.read_bytes())
+    assert clients_to_follow(state) == ()
 
 
 def test_an_owner_is_a_user_and_a_group_by_name_or_number():
