@@ -4,8 +4,10 @@ requests."""
 from __future__ import annotations
 
 import json
+import os
 import random
 import subprocess
+import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -184,6 +186,17 @@ def test_an_export_that_was_cut_short_is_called_that(
         assert b"is incomplete" in run(etcd_cluster, "kv", "import", str(file), code=2).stderr
     file.write_bytes(without_end)
     assert b"is incomplete" in run(etcd_cluster, "kv", "diff", "/e/", str(file), code=2).stderr
+    delete_all_keys(etcd_cluster)
+
+
+def test_an_export_from_a_pipe_is_compared_like_a_file(etcd_cluster, tmp_path):
+    delete_all_keys(etcd_cluster)
+    kv(etcd_cluster, "put", "/e/x", "1")
+    export, pipe = kv(etcd_cluster, "export", "/e/"), tmp_path / "pipe"
+    kv(etcd_cluster, "diff", "--exit-code", "-", "/e/", stdin=export)
+    os.mkfifo(pipe)
+    threading.Thread(target=pipe.write_bytes, args=(export,), daemon=True).start()
+    kv(etcd_cluster, "diff", "--exit-code", str(pipe), "/e/")
     delete_all_keys(etcd_cluster)
 
 

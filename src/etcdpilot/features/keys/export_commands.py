@@ -7,7 +7,6 @@ import os
 import shlex
 import sys
 from collections.abc import AsyncIterator
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -173,13 +172,13 @@ def diff(where: KeyCluster, output: str, names: tuple[str, ...], exit_code: bool
 async def show_diff(where: KeyCluster, before: str, after: str, output: str) -> bool:
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.differences import DifferenceKind, differences
-    from etcdpilot.features.keys.export_files import pairs_of
+    from etcdpilot.features.keys.export_files import is_export, pairs_of
     from etcdpilot.features.keys.reading import pairs_below
 
     counts = dict.fromkeys(DifferenceKind, 0)
     async with where.client() as client:
         sides = [
-            pairs_of(word) if Path(word).is_file() else pairs_below(client, os.fsencode(word))
+            pairs_of(word) if is_export(word) else pairs_below(client, os.fsencode(word))
             for word in (before, after)
         ]
         async for found in differences(*sides):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 import sys
+import tempfile
 from collections import deque
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import contextmanager
@@ -96,12 +98,18 @@ def _require_one_export(file: BinaryIO, source: str) -> None:
         raise SpecError(f"{source} cannot be compared.", why=exports.gap, remedy="Export again.")
 
 
+def is_export(word: str) -> bool:
+    """Whether an argument names a file or a pipe, such as `<(…)` in a shell, and not a prefix."""
+    return word == "-" or Path(word).is_file() or Path(word).is_fifo()
+
+
 async def pairs_of(source: str) -> AsyncIterator[tuple[bytes, bytes]]:
     """Keys without the prefix that was exported, and their values, in the order of bytes."""
     prefix, last = b"", b""
-    with _opened(source) as file:
+    with _opened(source) as given, _seekable(given) as file:
+        start = file.tell()
         _require_one_export(file, source)
-        file.seek(0)
+        file.seek(start)
         for line in _parsed(enumerate(file, 1), source, Exports()):
             if isinstance(line, Head):
                 prefix = line.prefix
@@ -112,6 +120,18 @@ async def pairs_of(source: str) -> AsyncIterator[tuple[bytes, bytes]]:
                     )
                 last = line.key
                 yield line.key.removeprefix(prefix), line.value
+
+
+@contextmanager
+def _seekable(file: BinaryIO) -> Iterator[BinaryIO]:
+    """A pipe is copied to a file without a name."""
+    if file.seekable():
+        yield file
+        return
+    with tempfile.TemporaryFile() as copy:
+        shutil.copyfileobj(file, copy)
+        copy.seek(0)
+        yield copy
 
 
 @contextmanager
