@@ -135,6 +135,43 @@ def test_a_byte_order_mark_hides_the_first_line_of_an_environment_file(tmp_path)
     assert ":2: warning LINT-001" in said
 
 
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("etcd.conf.yml", f"{CONFIG}snapshot-count: 2000\nsnapshot-cont: 1000\n"),
+        ("etcd.conf.yml", f"{CONFIG}name: a\nsnapshot-coun: 2000\nsnapshot-cont: 1000\n"),
+        (
+            "etcd.conf.yml",
+            f"{CONFIG}client-transport-security:\n  cert-file: /c\n  key-file: /k\ncert-file: /old\n",
+        ),
+        ("etcd.env", "ETCD_DATA_DIR=/d\nETCD_NAME=a\nETCD_NAMES=a,b,c\n"),
+        ("etcd.service", unit("ExecStart=/bin/etcd --name=a --data-dir=/d --datadir=/e")),
+        (
+            "start.sh",
+            "etcd --data-dir=/d --compaction-batch-limit=2 --experimental-compaction-batch-limit=3\n",
+        ),
+        ("lock.sh", "etcdctl mk /lock me\n"),
+        ("lock.sh", "etcdctl update /lock me\n"),
+    ],
+)
+def test_a_correction_never_overwrites_another_value(name, text, tmp_path):
+    path = tmp_path / name
+    path.write_text(text)
+    said = run("--fix", "--yes", "--etcd", "3.7", str(path))
+    assert " LINT-00" in said.output
+    assert path.read_text() == text
+
+
+def test_two_unknown_options_are_not_taken_for_the_same():
+    script = "export ETCD_ZQX=1\netcd --data-dir=/d --wwwwqq=1\n"
+    assert [each.option for each in found_in(script, "start.sh")] == ["--wwwwqq"]
+
+
+def test_the_correction_of_a_recursive_removal_says_that_a_prefix_is_wider():
+    (finding,) = found_in("etcdctl rm -r /a\n", "clean.sh")
+    assert "also deletes /ab" in finding.remedy
+
+
 def refusal(path, text):
     path.write_text(text)
     error = run("--fix", "--yes", str(path)).exception

@@ -41,6 +41,8 @@ OLD_COMMANDS = {
     "exec-watch": "watch",
     "backup": "snapshot save",
 }
+# `put` would overwrite or create a key where these fail.
+CONDITIONAL = {"mk": "if the key is missing", "update": "if the key exists"}
 COMMANDS = """alarm auth check compaction completion defrag del downgrade elect endpoint get help lease
     lock make-mirror member migrate move-leader options put role snapshot txn user version
     watch""".split()  # noqa: SIM905
@@ -106,6 +108,12 @@ def old_api(command: ShellCommand, verb: Word | None) -> Iterator[LintFinding]:
         return
     first = min(edits, key=lambda edit: edit.place.start).place
     new = ", ".join(edit.text for edit in sorted(edits, key=lambda edit: edit.place.start))
+    remedy = f"Write {new}{f', without {listed(gone)}' if gone else ''}."
+    condition = CONDITIONAL.get(verb.text) if verb else None
+    if condition:
+        remedy += f" put always writes. To write only {condition}, use txn."
+    if {"del", "--prefix"} <= {edit.text for edit in edits}:
+        remedy += " End the key with /: the prefix /a also deletes /ab."
     yield LintFinding(
         "LINT-007",
         Severity.ERROR,
@@ -114,8 +122,8 @@ def old_api(command: ShellCommand, verb: Word | None) -> Iterator[LintFinding]:
         f"belongs to the old v2 API{f', like {listed(tuple(old[1:]))}' if old[1:] else ''}",
         "etcdctl does not accept it since 3.4 without ETCDCTL_API=2, members serve that API only with enable-v2, "
         "and etcd 3.6 has removed it.",
-        f"Write {new}{f', without {listed(gone)}' if gone else ''}.",
-        edits=() if gone else tuple(edits),
+        remedy,
+        edits=() if gone or condition else tuple(edits),
     )
 
 

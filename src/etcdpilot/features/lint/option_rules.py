@@ -44,6 +44,8 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
         meant = close and spelled(setting, close)
         edits = (renamed(setting, close),) if close else ()
         remedy = f"Write {meant}." if meant else "Remove it."
+        if close and is_set_elsewhere(start, setting, close, releases[-1]):
+            edits, remedy = (), f"{meant} is set as well. Keep one value, under that name."
         if setting.source is Source.FLAG:
             yield LintFinding(
                 "LINT-001",
@@ -53,7 +55,7 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
                 "is not an option of etcd",
                 "etcd does not start with an option that it does not have.",
                 remedy,
-                edits=edits or (setting.removal,),
+                edits=edits if close else (setting.removal,),
             )
         elif close in ("data-dir", "wal-dir"):
             # etcd has used its default, so a correction alone would give it an empty directory.
@@ -78,15 +80,26 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             )
 
 
+def is_set_elsewhere(start: EtcdStart, setting: Setting, name: str, release: Version) -> bool:
+    """Whether another setting has this name, or would get it. Then a new name for `setting` would
+    silently choose between two values."""
+    others = (each for each in start.settings if each is not setting)
+    return any(
+        name == (each.option if option(each.option) else nearest(each.option, release))
+        for each in others
+    )
+
+
 def as_meant(start: EtcdStart, releases: Releases) -> EtcdStart:
     """The same with misspelled options under their right names, so that they are not missed."""
-    settings = [
-        each
-        if option(each.option)
-        else replace(each, option=nearest(each.option, releases[-1]) or "")
-        for each in start.settings
-    ]
-    return replace(start, settings=tuple(settings))
+
+    def meant(setting: Setting) -> Setting:
+        close = None if option(setting.option) else nearest(setting.option, releases[-1])
+        if not close or is_set_elsewhere(start, setting, close, releases[-1]):
+            return setting
+        return replace(setting, option=close)
+
+    return replace(start, settings=tuple(map(meant, start.settings)))
 
 
 def missing_in_some_releases(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
@@ -133,7 +146,7 @@ def _replacement(setting: Setting, known: list[Setting], releases: Releases) -> 
     if name == setting.option or not all(available(name, each) for each in releases):
         return ()
     if name != "feature-gates":
-        return (renamed(setting, name),)
+        return () if any(each.option == name for each in known) else (renamed(setting, name),)
     return _as_gates(known, releases[-1])
 
 

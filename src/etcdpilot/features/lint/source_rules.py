@@ -97,6 +97,8 @@ def outside_their_section(start: EtcdStart, releases: Releases) -> Iterator[Lint
 def _moved(start: EtcdStart, setting: Setting, section: str, name: str) -> tuple[Edit, ...]:
     """Into a section, which is created in its place if there is none yet."""
     value = setting.value_place.text
+    if any(each.section == section and each.option == setting.option for each in start.settings):
+        return ()  # the section has a value, which is the one that works
     if any(each.section == section for each in start.settings):
         last = [each for each in start.settings if each.section == section][-1].whole
         text = last.text
