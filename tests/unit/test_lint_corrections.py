@@ -162,6 +162,14 @@ def test_a_correction_never_overwrites_another_value(name, text, tmp_path):
     assert path.read_text() == text
 
 
+@pytest.mark.parametrize("name", ["ETCD_FORCE_NEW_CLUSTR", "ETCD_UNSAFE_NO_FSYNK"])
+def test_a_correction_never_turns_on_an_option_that_loses_data(name, tmp_path):
+    path, text = tmp_path / "etcd.env", f"ETCD_NAME=a\nETCD_DATA_DIR=/d\n{name}=true\n"
+    path.write_text(text)
+    assert "Remove it. As ETCD_" in run("--fix", "--yes", "--etcd", "3.6", str(path)).output
+    assert path.read_text() == text
+
+
 def test_two_unknown_options_are_not_taken_for_the_same():
     script = "export ETCD_ZQX=1\netcd --data-dir=/d --wwwwqq=1\n"
     assert [each.option for each in found_in(script, "start.sh")] == ["--wwwwqq"]

@@ -33,6 +33,11 @@ NUMBERS = (
     OptionKind.MILLISECONDS,
     OptionKind.SECONDS,
 )
+# A correction never turns these on.
+DESTRUCTIVE = {
+    "force-new-cluster": "drop all other members at every start",
+    "unsafe-no-fsync": "lose acknowledged writes in a power cut",
+}
 
 
 def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
@@ -46,6 +51,8 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
         remedy = f"Write {meant}." if meant else "Remove it."
         if close and is_set_elsewhere(start, setting, close, releases[-1]):
             edits, remedy = (), f"{meant} is set as well. Keep one value, under that name."
+        elif close in DESTRUCTIVE:
+            edits, remedy = (), f"Remove it. As {meant}, it would {DESTRUCTIVE[close]}."
         if setting.source is Source.FLAG:
             yield LintFinding(
                 "LINT-001",
