@@ -21,11 +21,13 @@ from etcdpilot.applying.engine import carry_out
 from etcdpilot.applying.survivors import SurvivorCollector
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.cli.drilling import record_success
+from etcdpilot.diagnosing.returned import returned_members
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.table_values import StoredLease
 from etcdpilot.libs.snapshot.values import KeysHash
-from etcdpilot.model.cluster import ClusterSpec
+from etcdpilot.model.cluster import ClusterSpec, earlier
 from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import Plan
@@ -39,6 +41,7 @@ from etcdpilot.model.restoring import (
     identity_of,
     restore_flags,
 )
+from etcdpilot.model.returned import ReturnedMember
 from etcdpilot.model.revisions import RevisionFloor
 from etcdpilot.model.steps import InstallBinaries, MoveDataAside, StartMembers
 from etcdpilot.model.survivors import Survivor, most_advanced
@@ -112,6 +115,21 @@ def test_a_restore_works_on_a_running_cluster_and_on_new_hosts(built: bool) -> N
     asyncio.run(carried_out(cluster, agreed))
     is_restored(cluster)
     assert [type(each.step).__name__ for each in plan(cluster).steps] == ["ProveRestored"]
+
+
+def test_a_restore_says_how_to_free_hosts_that_the_cluster_file_has_exchanged() -> None:
+    """No plan stops the old members there."""
+    cluster = begun()
+    inputs = cluster.inputs()
+    a, b, _ = inputs.wanted.members
+    wanted = replace(inputs.wanted, before=(replace(a, host="old-host"), b))
+    warnings = restore_plan(replace(inputs, wanted=wanted), cluster.restore).warnings
+    (advice,) = (each for each in warnings if "etcdpilot destroy" in each)
+    assert advice.endswith("--host old-host")
+
+    back = (ReturnedMember(earlier("a"), "1f"),)
+    (finding,) = returned_members(ClusterEvidence("dev", inputs.now, (), NOT_ASKED, returned=back))
+    assert finding.remedy.endswith("etcdpilot destroy --host HOST")
 
 
 @settings(deadline=None, max_examples=examples(40))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
+from etcdpilot.model.cluster import earlier
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.returned import BEFORE
@@ -35,6 +36,11 @@ def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> str:
     """A voter of this cluster whose host has gone back to the old data has lost its own."""
+    if any(name.endswith(earlier("")) for name in names):
+        return (
+            "The cluster file has given members other hosts, and `apply` does not touch the old ones. Free each:\n"
+            "    etcdpilot destroy --host HOST"
+        )
     voters = [each.name for each in members_of(evidence) if each.is_voter and each.name in names]
     if not voters:
         return "Stop the old members and rename their data:\n    etcdpilot apply"

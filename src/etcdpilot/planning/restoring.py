@@ -299,6 +299,7 @@ def warnings(inputs: RestoreInput) -> Iterator[str]:
             f"      etcdpilot member replace {restore.lost[0]} HOST"
         )
     yield from source.accepted_loss
+    yield from earlier_host_warnings(inputs.wanted)
     if not restore.bump:
         yield (
             f"The revision is not raised: the cluster continues at revision {source.revision}. A client that has "
@@ -315,6 +316,20 @@ def warnings(inputs: RestoreInput) -> Iterator[str]:
                 "quota-backend-bytes if the members raise NOSPACE"
             )
             return
+
+
+def earlier_host_warnings(wanted: ClusterSpec) -> Iterator[str]:
+    """Members that got other hosts in the cluster file. Nobody has declared the old ones lost: they
+    may run the original, of which this is a copy. So no later plan touches them."""
+    hosts = {member.host for member in wanted.members}
+    for old in wanted.before:
+        if old.host not in hosts:
+            yield (
+                f"{old.name} was on {old.host}. etcdpilot does not stop its old etcd there, also not later. If a majority "
+                "of the old members runs, it accepts writes that this cluster never gets. If that is another machine, "
+                "free it when it is back:\n"
+                f"      etcdpilot destroy --host {old.host}"
+            )
 
 
 def programs_of(wanted: ClusterSpec, found: Programs) -> Programs:
