@@ -147,6 +147,26 @@ def test_a_plan_file_with_unexpected_content_is_refused(change: Any) -> None:
         plan_from_document(document)
 
 
+@pytest.mark.parametrize(
+    ("then", "now", "same"),
+    [
+        ("changed", "changed, was 0644 root", False),
+        ("was 0644 etcd, becomes 0600 root", "was 0666 etcd, becomes 0600 root", False),
+        ("made anew", "new", False),
+        ("made anew", "replaced", True),
+        ("made anew: it ends soon", "replaces the present certificate, because it expires", True),
+        ("changed: /a.crt is another one", "changed: /a.crt", True),
+        ("changed: /a.crt is another one", "changed: /b.crt", False),
+    ],
+)
+def test_a_file_may_be_described_in_other_words_but_must_not_have_changed(then, now, same):
+    saved, new = (
+        Plan("prod", Membership.from_states({}), (), changes=(FileChange("a", "/f", what),))
+        for what in (then, now)
+    )
+    assert (first_difference(saved, new) == "") == same
+
+
 def test_bytes_cannot_be_saved_in_a_plan() -> None:
     with pytest.raises(TypeError):
         encode((b"secret",))

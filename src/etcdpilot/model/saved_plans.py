@@ -22,6 +22,13 @@ FORMAT = "etcdpilot plan"
 MAY_BE_HIDDEN = re.compile(
     r"((?:token|password|secret|discovery|ctl_user)[\w-]*=).*", re.IGNORECASE
 )
+# How stored plans of the releases say the same about a file. All else must be equal.
+SYNONYMS = (
+    (r"(made anew:|replaces the present certificate,) .*", "certificate"),
+    (r"made anew", "replaced"),
+    (r"changed: the authorities are others", "changed: the trusted certificate authorities"),
+    (r"(changed: .*) is another one", r"\1"),
+)
 
 
 def plan_to_document(
@@ -108,7 +115,12 @@ def without_wording(change: FileChange) -> tuple[object, ...]:
     """What was found on the host. Releases differ in the explanation, in the two titles of the
     diff, and in the values that they hide."""
     lines = [MAY_BE_HIDDEN.sub(r"\1", line) for line in change.diff.splitlines()[2:]]
-    return (change.member, change.path, change.what == "new", lines)
+    meanings = (
+        said.expand(meaning)
+        for words, meaning in SYNONYMS
+        if (said := re.fullmatch(words, change.what))
+    )
+    return (change.member, change.path, next(meanings, change.what), lines)
 
 
 def comparable(planned: PlannedStep) -> tuple[object, ...]:
