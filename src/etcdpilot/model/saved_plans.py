@@ -12,8 +12,8 @@ from dataclasses import replace
 from typing import Any
 
 from etcdpilot.model.codec import decode, encode
-from etcdpilot.model.files import FileSpec, Text
-from etcdpilot.model.plans import FileChange, Plan, PlannedStep
+from etcdpilot.model.files import AuthorityBundle, FileSpec, Text
+from etcdpilot.model.plans import Plan, PlannedStep
 from etcdpilot.model.steps import Step, WriteFiles
 from etcdpilot.model.upkeep_policy import AutomaticChange
 
@@ -22,11 +22,12 @@ FORMAT = "etcdpilot plan"
 MAY_BE_HIDDEN = re.compile(
     r"((?:token|password|secret|discovery|ctl_user)[\w-]*=).*", re.IGNORECASE
 )
+OTHER_CAS = "changed: the trusted certificate authorities"
 # How stored plans of the releases say the same about a file. All else must be equal.
 SYNONYMS = (
     (r"(made anew:|replaces the present certificate,) .*", "certificate"),
     (r"made anew", "replaced"),
-    (r"changed: the authorities are others", "changed: the trusted certificate authorities"),
+    (r"changed: the authorities are others", OTHER_CAS),
     (r"(changed: .*) is another one", r"\1"),
 )
 
@@ -102,7 +103,7 @@ def first_difference(saved: Plan, now: Plan) -> str:
             return f"step {number} was: {then.step}; now it would be: {today.step}"
     if len(saved.steps) != len(now.steps):
         return f"it had {len(saved.steps)} steps, and now there are {len(now.steps)}"
-    if [*map(without_wording, saved.changes)] != [*map(without_wording, now.changes)]:
+    if found_on_hosts(saved) != found_on_hosts(now):
         return "files on the hosts have changed"
     return (
         ""
@@ -111,16 +112,37 @@ def first_difference(saved: Plan, now: Plan) -> str:
     )
 
 
-def without_wording(change: FileChange) -> tuple[object, ...]:
-    """What was found on the host. Releases differ in the explanation, in the two titles of the
-    diff, and in the values that they hide."""
-    lines = [MAY_BE_HIDDEN.sub(r"\1", line) for line in change.diff.splitlines()[2:]]
-    meanings = (
-        said.expand(meaning)
-        for words, meaning in SYNONYMS
-        if (said := re.fullmatch(words, change.what))
-    )
-    return (change.member, change.path, next(meanings, change.what), lines)
+def found_on_hosts(plan: Plan) -> list[tuple[object, ...]]:
+    """Releases differ in their words, in the two titles of a diff, and in the values that they
+    hide."""
+    writes = (each.step for each in plan.steps if isinstance(each.step, WriteFiles))
+    wanted = {
+        (member, file.path): file
+        for step in writes
+        for member, files in step.files
+        for file in files
+    }
+    return [
+        (
+            change.member,
+            change.path,
+            in_present_words(change.what, wanted.get((change.member, change.path))),
+            [MAY_BE_HIDDEN.sub(r"\1", line) for line in change.diff.splitlines()[2:]],
+        )
+        for change in plan.changes
+    ]
+
+
+def in_present_words(what: str, file: FileSpec | None) -> str:
+    if file is not None and not file.owner:  # the first release names the owner of local files
+        if what.startswith(f"changed, was {file.mode:04o} "):
+            return "changed"
+        if what.startswith(f"was {file.mode:04o} "):
+            return OTHER_CAS if isinstance(file.content, AuthorityBundle) else "replaced"
+    for words, meaning in SYNONYMS:
+        if said := re.fullmatch(words, what):
+            return said.expand(meaning)
+    return what
 
 
 def comparable(planned: PlannedStep) -> tuple[object, ...]:
