@@ -3,11 +3,31 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass
-from types import MappingProxyType
+from array import array
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from heapq import merge
+from itertools import groupby, pairwise
+from operator import itemgetter
 
-NOTHING_BELOW: Mapping[bytes, Branch] = MappingProxyType({})
+
+class Leaves:
+    """Names in rising order, each with the size of one key. Packed, because an object for each of a
+    million keys takes hundreds of megabytes."""
+
+    def __init__(self) -> None:
+        self.last = b""
+        self._names, self._ends, self._sizes = bytearray(), array("Q", (0,)), array("Q")
+
+    def append(self, name: bytes, size: int) -> None:
+        self.last = name
+        self._names += name
+        self._ends.append(len(self._names))
+        self._sizes.append(size)
+
+    def __iter__(self) -> Iterator[tuple[bytes, Branch]]:
+        for (start, end), size in zip(pairwise(self._ends), self._sizes, strict=True):
+            yield bytes(self._names[start:end]), Branch(1, size, own=True)
 
 
 @dataclass(slots=True)
@@ -18,24 +38,34 @@ class Branch:
     keys: int = 0
     size: int = 0
     own: bool = False
-    _below: dict[bytes, Branch] | None = None  # most branches are single keys, and need none
-
-    @property
-    def below(self) -> Mapping[bytes, Branch]:
-        return self._below or NOTHING_BELOW
+    _branches: dict[bytes, Branch] | None = None
+    _leaves: Leaves | None = None
 
     def add(self, parts: list[bytes], size: int) -> None:
-        here = self
-        here._count(size)
-        for part in parts:
-            below = here._below = here._below or {}
-            here = below.get(part) or below.setdefault(part, Branch())
-            here._count(size)
-        here.own = True
-
-    def _count(self, size: int) -> None:
         self.keys += 1
         self.size += size
+        if not parts:
+            self.own = True
+            return
+        name, *rest = parts
+        if not rest and (self._leaves is None or name > self._leaves.last):
+            self._leaves = self._leaves or Leaves()
+            self._leaves.append(name, size)
+            return
+        branches = self._branches = self._branches or {}
+        (branches.get(name) or branches.setdefault(name, Branch())).add(rest, size)
+
+    def below(self) -> Iterator[tuple[bytes, Branch]]:
+        """By name. A name can be among both the branches and the leaves."""
+        by_name = itemgetter(0)
+        branches = sorted((self._branches or {}).items(), key=by_name)
+        for name, same in groupby(merge(branches, self._leaves or (), key=by_name), by_name):
+            branch, *leaves = (each for _, each in same)
+            for leaf in leaves:
+                branch = replace(
+                    branch, keys=branch.keys + 1, size=branch.size + leaf.size, own=True
+                )
+            yield name, branch
 
 
 def parts_of(key: bytes, prefix: bytes, depth: int) -> list[bytes]:

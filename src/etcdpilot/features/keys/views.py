@@ -7,6 +7,7 @@ import base64
 import sys
 import time
 from collections.abc import Iterator
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -144,17 +145,19 @@ def cells(row: tuple[str, int, int]) -> tuple[str, str, str]:
 
 
 def _rows(branch: Branch, level: int) -> Iterator[tuple[str, int, int]]:
-    for part in sorted(branch.below):
-        name, below = part, branch.below[part]
-        while not below.own and len(below.below) == 1:  # a street without a crossing is one line
-            (more, below), *_ = below.below.items()
+    for part, first in branch.below():
+        name, below = part, first
+        # A street without a crossing is one line.
+        while not below.own and len(next_ones := list(islice(below.below(), 2))) == 1:
+            ((more, below),) = next_ones
             name += more
         yield "  " * level + printable(name), below.keys, below.size
-        yield from _rows(below, level + 1)
+        if below.keys > below.own:
+            yield from _rows(below, level + 1)
 
 
 def tree_document(branch: Branch, name: bytes) -> dict[str, Any]:
-    below = [tree_document(each, part) for part, each in sorted(branch.below.items())]
+    below = [tree_document(each, part) for part, each in branch.below()]
     return {
         "name": printable(name),
         "keys": branch.keys,
