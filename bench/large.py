@@ -102,11 +102,15 @@ def leave_page_cache(cluster: LocalCluster) -> None:
                 os.close(process)
 
 
-def measure(cluster: LocalCluster, report: Report, *, rounds: int, cold: bool) -> None:
+def measure(
+    cluster: LocalCluster, report: Report, *, rounds: int, cold: bool, only: list[str] | None
+) -> None:
     folder = Folder.at(cluster.directory, ETCDPILOT_FILE=str(cluster.file))
     snapshot = cluster.directory / "bench.db"
 
     def one(title: str, *words: str, limited: bool = True) -> list[float]:
+        if only and words[0] not in only:
+            return []
         costs, pauses = [], list[float]()
         for _ in range(rounds):
             if cold:
@@ -129,11 +133,14 @@ def measure(cluster: LocalCluster, report: Report, *, rounds: int, cold: bool) -
     one("kv ls", "kv", "ls", "/bulk")
     saving = one("backup save", "backup", "save")
     one("upkeep run, all tasks", "upkeep", "run")
+    if only and not {"backup", "restore"} & set(only):
+        return
     if cold:
         leave_page_cache(cluster)
     only_one = cluster.environment | {"ETCDCTL_ENDPOINTS": cluster.endpoints[0]}
     by_etcdctl = seconds([cluster.etcdctl, "snapshot", "save", snapshot], env=only_one)
-    report.ratio("backup save", saving, [by_etcdctl], "etcdctl snapshot save")
+    if saving:
+        report.ratio("backup save", saving, [by_etcdctl], "etcdctl snapshot save")
     one("restore", "restore", str(snapshot), "--yes", limited=False)
 
 
@@ -149,6 +156,7 @@ def main() -> int:
     parser = command_line(__doc__, rounds=1)
     parser.add_argument("--mebibytes", type=int, nargs="+", default=[400, 4096])
     parser.add_argument("--value-size", type=int, default=7400, help="bytes")
+    parser.add_argument("--only", nargs="+", metavar="COMMAND", help="such as: health upkeep")
     parser.add_argument("--cold", action="store_true")
     parser.add_argument("--etcd", help="a release on this machine; default: the newest")
     options, report = parser.parse_args(), Report()
@@ -162,7 +170,7 @@ def main() -> int:
         ):
             fill(cluster, mebibytes, options.value_size)
             report.figure("database", f"{mebibytes} MiB, etcd {etcd}")
-            measure(cluster, report, rounds=options.rounds, cold=options.cold)
+            measure(cluster, report, rounds=options.rounds, cold=options.cold, only=options.only)
     return report.exit_code
 
 

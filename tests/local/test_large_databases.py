@@ -10,7 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.backups.checking import snapshot_named
 from etcdpilot.backups.comparing import sampled_keys
+from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.model.comparison import LARGEST_TO_HASH
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.etcd_versions import usual_lines
@@ -64,6 +66,17 @@ def test_no_command_lets_a_member_compute_its_hash(cluster, folder):
     assert "same keys as the cluster" in folder.run("backup", "verify", "latest", "--live").out
     assert "have the same data" in folder.run("upkeep", "run", "--only", "compare").out
     assert hashes_computed(cluster) == [0, 0, 0]
+
+
+async def test_a_test_restore_reads_a_backup_in_place_unless_others_can_change_it(folder):
+    await asyncio.to_thread(folder.run, "backup", "save")
+    store = DirectoryStore(folder.path / "backups")
+    async with snapshot_named("latest", store, "test", in_place=True) as (path, manifest):
+        assert path == store.root / manifest.snapshot_name
+    path.chmod(0o666)
+    async with snapshot_named("latest", store, "test", in_place=True) as (copy, _):
+        assert not copy.samefile(path)
+    path.chmod(0o600)
 
 
 def test_a_leader_with_other_data_is_found(cluster, folder):

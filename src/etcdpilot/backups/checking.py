@@ -18,9 +18,11 @@ from etcdpilot.backups.catalogue import (
     read_manifest,
 )
 from etcdpilot.backups.comparing import compared_with
-from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore
+from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, require_name
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.files.permissions import is_trusted
 from etcdpilot.libs.snapshot.values import Expected, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import SpecError
@@ -67,10 +69,19 @@ async def backups(store: SnapshotStore, cluster: str) -> StoredBackups:
 
 @asynccontextmanager
 async def snapshot_named(
-    word: str, store: SnapshotStore, cluster: str
+    word: str, store: SnapshotStore, cluster: str, *, in_place: bool = False
 ) -> AsyncIterator[tuple[Path, Manifest]]:
-    """A temporary copy of a backup in the store. `word`: its name, or `latest`."""
+    """A temporary copy of a backup in the store. `word`: its name, or `latest`.
+
+    `in_place`: the file itself, if it is on this machine and no other user can change it. A copy of
+    gigabytes slows down the members that share the disk.
+    """
     manifest = await _manifest_named(word, store, cluster)
+    if in_place and isinstance(store, DirectoryStore):
+        path = store.root / require_name(manifest.snapshot_name)
+        if path.is_file() and is_trusted(path):
+            yield path, manifest
+            return
     async with fetched(store, manifest.snapshot_name) as copy:
         yield copy, manifest
 

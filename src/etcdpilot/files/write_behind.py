@@ -9,6 +9,8 @@ from collections.abc import Callable
 from types import TracebackType
 
 PIECE = 4 << 20
+# A member may share the disk. Its WAL fsync would wait behind one large flush at the end.
+FLUSH_EVERY = 64 << 20
 MOST_BUFFERS = 512  # of one writev; the system allows 1024
 
 
@@ -21,7 +23,7 @@ class WriteBehind:
 
     def __init__(self, descriptor: int, written: Callable[[int], None] | None = None) -> None:
         self._descriptor, self._report = descriptor, written
-        self._done = 0
+        self._done = self._flushed = 0
         self._gathered: list[bytes] = []
         self._size = 0
         self._writing: asyncio.Future[None] | None = None
@@ -57,6 +59,9 @@ class WriteBehind:
         self._done += sum(map(len, piece))
         if self._report:
             self._report(self._done)
+        if self._done - self._flushed >= FLUSH_EVERY:
+            os.fsync(self._descriptor)
+            self._flushed = self._done
 
     async def _wait_for_writing(self) -> None:
         if self._writing is not None:
