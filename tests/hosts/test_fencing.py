@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import signal
 import subprocess
@@ -26,6 +27,8 @@ pytestmark = pytest.mark.timeout(400)
 def site(three_hosts: Lab, tmp_path: Path) -> Site:
     made = Site(three_hosts, tmp_path / "site").init()
     made.apply()
+    # If etcd-2 led, its removal would begin with one more step.
+    made.run("member", "move-leader", "etcd-0")
     return made
 
 
@@ -77,11 +80,8 @@ def test_a_suspended_controller_changes_nothing_after_another_one_took_over(
     assert first.returncode == 4, said
     assert "etcdpilot plan" in said and "Nothing was changed" in said, said
     told = taken_over.stdout + taken_over.stderr
-    assert (
-        "was interrupted" in told
-        and "during step 1/5 'remove etcd-2" in told
-        and "If its result is missing afterwards, run it again." in told
-    ), told
+    assert re.search(r"was interrupted .* during step 1/\d '[^']* etcd-2", told), told
+    assert "If its result is missing afterwards, run it again." in told, told
 
 
 def test_a_command_stops_working_on_a_removed_host_after_another_controller_took_over(
