@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.testing.scenario import replay_scenario
+from tests.doubles.scenario import replay_scenario
 
 TRANSCRIPTS = sorted(Path(__file__).parent.glob("*.txt"))
 

@@ -23,8 +23,8 @@ from etcdpilot.model.member_steps import (
 )
 from etcdpilot.model.steps import RestartMember, StartMembers, Step, WriteFiles
 from etcdpilot.model.versions import Version
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
-from etcdpilot.testing.simulated_host import environment_of
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_host import environment_of
 
 COMMITTED = (AddLearner, PromoteLearner, RemoveMember, UpdateMember)
 

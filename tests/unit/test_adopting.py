@@ -55,13 +55,13 @@ from etcdpilot.rendering.member_files import initial_cluster
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.running import options_that_differ, running_options
 from etcdpilot.state.directory import KeptPair, StateFolder
-from etcdpilot.testing.clock import EPOCH
-from etcdpilot.testing.scenario import Scenario
-from etcdpilot.testing.simulated_certificates import simulated_facts
 from etcdpilot.workflows import adopted_state, adopting
 from etcdpilot.workflows.adopting import member_of
 from etcdpilot.workflows.machines import document_of
 from etcdpilot.workflows.migrating import next_name
+from tests.doubles.clock import EPOCH
+from tests.doubles.scenario import Scenario
+from tests.doubles.simulated_certificates import simulated_facts
 from tests.unit.clusters import SERVICE, member
 from tests.unit.test_planning import formed
 

@@ -52,11 +52,11 @@ from etcdpilot.state.schedules import (
     note_schedules,
     noted_schedules,
 )
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
-from etcdpilot.testing.simulated_host import SimulatedHost
 from etcdpilot.workflows import take_over
 from etcdpilot.workflows.status import known_backups
 from etcdpilot.workflows.upkeep import collect
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_host import SimulatedHost
 from tests.unit.clusters import cluster, member, planning_input
 from tests.unit.test_snapshot_values import MANIFEST
 

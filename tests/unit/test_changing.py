@@ -35,8 +35,8 @@ from etcdpilot.model.steps import MoveData, Step, WriteFiles
 from etcdpilot.model.versions import Version
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.rendering.options import InitialCluster
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
-from etcdpilot.testing.simulated_host import SimulatedHost
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_host import SimulatedHost
 from tests.extent import QUICK, examples
 from tests.unit.clusters import cluster, member
 from tests.unit.invariants import broken
@@ -346,7 +346,7 @@ MUTANTS: dict[str, list[tuple[str, object]]] = {
         ("etcdpilot.planning.members.successor", lambda *_: None),
     ],
     "gates are open at once, and nobody looks again": [
-        ("etcdpilot.testing.simulated_cluster.SimulatedCluster.require_answers", lambda *_: None),
+        ("tests.doubles.simulated_cluster.SimulatedCluster.require_answers", lambda *_: None),
         ("etcdpilot.applying.engine.came_up_meanwhile", lambda *_: True),
     ],
     "nothing is noted before it is done": [("etcdpilot.applying.engine.execute", without_intent)],
@@ -358,7 +358,7 @@ MUTANTS: dict[str, list[tuple[str, object]]] = {
     ],
     "a voter at once, no learner first": [
         NO_PROOF,
-        ("etcdpilot.testing.simulated_cluster.SimulatedCluster.add_learner", add_voter),
+        ("tests.doubles.simulated_cluster.SimulatedCluster.add_learner", add_voter),
     ],
 }
 

@@ -24,9 +24,9 @@ from etcdpilot.planning.rotation import due_renewals_plan
 from etcdpilot.planning.starting import start_plan
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.consumer_files import access_of, default_paths
-from etcdpilot.testing.clock import EPOCH
-from etcdpilot.testing.simulated_certificates import simulated_authority, simulated_leaf
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
+from tests.doubles.clock import EPOCH
+from tests.doubles.simulated_certificates import simulated_authority, simulated_leaf
+from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster, without_tls
 
 PATRONI = ConsumerSpec(

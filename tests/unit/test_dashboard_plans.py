@@ -28,8 +28,8 @@ from etcdpilot.planning.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.rotation import write_rotation
 from etcdpilot.state.runs import RunRecord, runs
-from etcdpilot.testing.scenario import Scenario
 from etcdpilot.workflows.opening import ClusterContext
+from tests.doubles.scenario import Scenario
 from tests.unit.test_dashboard import Browser
 
 STEP = RestartMember("etcd-1", "it was requested")

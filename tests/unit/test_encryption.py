@@ -21,9 +21,9 @@ from etcdpilot.planning.encryption import PeerScheme, peer_schemes, transitional
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.running import environment_options
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
 from etcdpilot.workflows.certificates import has_run_without_tls
 from etcdpilot.workflows.machines import note_machines
+from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import PATHS, cluster
 from tests.unit.clusters import member as a_member
 from tests.unit.test_changing import Case, built, plan_of

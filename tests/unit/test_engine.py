@@ -17,7 +17,7 @@ from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import Step
 from etcdpilot.planning.proof import planned_steps
-from etcdpilot.testing.simulation import SimulatedExecutor
+from tests.doubles.simulation import SimulatedExecutor
 
 A_B_C = Membership.of(a=MemberState.VOTING, b=MemberState.VOTING, c=MemberState.VOTING)
 JOINING = (AddLearner("d", ("https://d:2380",)), StartLearner("d"), PromoteLearner("d"))

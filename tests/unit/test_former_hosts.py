@@ -21,8 +21,8 @@ from etcdpilot.planning import plan
 from etcdpilot.planning.recovering import quorum_refusals
 from etcdpilot.planning.restoring import restore_plan
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
 from etcdpilot.workflows.machines import left_machines, note_machines, note_newcomers
+from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster, planning_input
 from tests.unit.clusters import member as a_member
 from tests.unit.test_planning import formed

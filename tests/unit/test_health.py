@@ -20,7 +20,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.observation import EtcdObservation
 from etcdpilot.observing import digests
 from etcdpilot.observing.clock import until
-from etcdpilot.testing.simulated_members import simulated_status
+from tests.doubles.simulated_members import simulated_status
 
 SMALL, MEDIUM, LARGE = 2**20, 100 * 2**20, 4 * 2**30
 KEYS = {b"/%04d" % n: KeyValue(b"/%04d" % n, b"value", 2, 2, 1, 0) for n in range(3000)}

@@ -10,7 +10,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.upgrade_first import UpgradeFirst
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.external_members import join_plan, replace_plan
-from etcdpilot.testing.scenario import Scenario
+from tests.doubles.scenario import Scenario
 
 PEER = ("http://10.0.0.20:2380",)
 

@@ -16,9 +16,9 @@ from etcdpilot.model.files import FileObservation, LeafCertificate, LeafKey
 from etcdpilot.model.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.lifetimes import expiry_refusals
 from etcdpilot.rendering.certificate_files import certificate_files
-from etcdpilot.testing.simulated_certificates import simulated_authority, simulated_leaf
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
-from etcdpilot.testing.simulated_host import SimulatedHost
+from tests.doubles.simulated_certificates import simulated_authority, simulated_leaf
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_host import SimulatedHost
 from tests.extent import examples
 from tests.unit.clusters import cluster, member
 from tests.unit.invariants import broken

@@ -35,7 +35,7 @@ from etcdpilot.model.member_steps import RemoveMember
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.plans import Plan
 from etcdpilot.planning.proof import planned_steps
-from etcdpilot.testing.simulation import SimulatedExecutor
+from tests.doubles.simulation import SimulatedExecutor
 
 REMOVING = Progress(3, 9, "remove etcd-2")
 OTHER = "apply, process 7 of ann on there, since 2030-01-01T00:00:00+00:00"

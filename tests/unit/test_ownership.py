@@ -30,7 +30,7 @@ from etcdpilot.planning.ownership import renamed_members, taken_ports
 from etcdpilot.planning.starting import start_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.kept_data import read_kept_data
-from etcdpilot.testing.scenario import Scenario
+from tests.doubles.scenario import Scenario
 from tests.unit.clusters import cluster
 from tests.unit.test_planning import formed, run
 

@@ -37,8 +37,8 @@ from etcdpilot.planning.membership import (
     only_voter_refusals,
     same_host_refusals,
 )
-from etcdpilot.testing.scenario import Scenario
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
+from tests.doubles.scenario import Scenario
+from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import examples
 from tests.unit.clusters import cluster, member
 

@@ -30,9 +30,9 @@ from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import Step, WriteFiles
 from etcdpilot.planning.starting import start_plan
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
-from etcdpilot.testing.simulated_host import SimulatedHost
-from etcdpilot.testing.simulated_members import Harmed
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_host import SimulatedHost
+from tests.doubles.simulated_members import Harmed
 from tests.extent import examples
 from tests.unit.clusters import cluster
 from tests.unit.invariants import broken

@@ -15,11 +15,11 @@ from etcdpilot.observing.status import status_of
 from etcdpilot.planning.membership import REDUCED_REDUNDANCY
 from etcdpilot.planning.starting import is_housekeeping
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
 from etcdpilot.workflows import members, opening
 from etcdpilot.workflows.execute import CurrentFile
 from etcdpilot.workflows.machines import document_of, former_machines, left_machines
 from etcdpilot.workflows.opening import ClusterContext
+from tests.doubles.simulated_cluster import SimulatedCluster
 
 TEXT = """name: prod
 token: prod

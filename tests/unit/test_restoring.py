@@ -50,11 +50,11 @@ from etcdpilot.observing import comparing
 from etcdpilot.planning.restoring import restore_plan
 from etcdpilot.state.directory import Identity, StateFolder
 from etcdpilot.state.restores import recovery_folder, write_restore
-from etcdpilot.testing.scenario import Scenario
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
 from etcdpilot.workflows import recovering
 from etcdpilot.workflows.recovering import RestoreOptions, settle
 from etcdpilot.workflows.restore import QuorumRecovery, SnapshotRestore, continued
+from tests.doubles.scenario import Scenario
+from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import examples
 from tests.unit.test_snapshot_values import MANIFEST, TAKEN
 

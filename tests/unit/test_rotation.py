@@ -28,8 +28,8 @@ from etcdpilot.model.rotation import RotationPhase
 from etcdpilot.model.steps import RestartMember, SaveSnapshot, StartMembers, StopMembers, WriteFiles
 from etcdpilot.planning.rescue import rescue_plan
 from etcdpilot.planning.rotation import due_renewals_plan, renewal_plan, rotation_plan
-from etcdpilot.testing.simulated_members import Harmed
-from etcdpilot.testing.simulated_trust import SimulatedTlsCluster
+from tests.doubles.simulated_members import Harmed
+from tests.doubles.simulated_trust import SimulatedTlsCluster
 from tests.unit.clusters import cluster as a_cluster
 
 Planner = Callable[[SimulatedTlsCluster], Plan]

@@ -29,7 +29,7 @@ from etcdpilot.model.status import Backups, MissingSchedule
 from etcdpilot.model.steps import StartMembers
 from etcdpilot.observing.members import SILENT, membership
 from etcdpilot.observing.status import status_of
-from etcdpilot.testing.simulated_members import simulated_status
+from tests.doubles.simulated_members import simulated_status
 from tests.unit.clusters import cluster
 
 ROSTER = Roster("dev", (RosterEntry("etcd-0", ("http://a:2380",), ("http://a:2379",)),))

@@ -38,8 +38,6 @@ from etcdpilot.model.upkeep_policy import Action, AutomaticChange
 from etcdpilot.planning.starting import is_housekeeping
 from etcdpilot.state.directory import Identity, StateFolder
 from etcdpilot.state.proposals import read_history
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
-from etcdpilot.testing.simulated_host import SimulatedHost
 from etcdpilot.workflows import machines, opening, operations, repairs
 from etcdpilot.workflows.execute import Change, CurrentFile, require_no_refusals
 from etcdpilot.workflows.repairs import repair_problems
@@ -48,6 +46,8 @@ from etcdpilot.workflows.unattended import (
     SpareUnusable,
     change_unattended,
 )
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_host import SimulatedHost
 from tests.extent import LONG
 from tests.unit.invariants import broken
 

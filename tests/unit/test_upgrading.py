@@ -32,8 +32,8 @@ from etcdpilot.model.versions import Version
 from etcdpilot.planning import plan
 from etcdpilot.planning.last_runs import files_as_they_were
 from etcdpilot.rendering.marker import marker_text, read_marker, with_last_run, without_last_run
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
 from etcdpilot.workflows.upgrade import upgrades
+from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import LONG
 from tests.unit import test_changing as changing
 from tests.unit.clusters import cluster, planning_input

@@ -33,8 +33,8 @@ from etcdpilot.model.users import AuthObservation, AuthSpec, Grant, Login, RoleS
 from etcdpilot.model.versions import Version
 from etcdpilot.planning import plan
 from etcdpilot.planning.users import unknown_user_refusals, with_users
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
-from etcdpilot.testing.simulation import LineCut
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulation import LineCut
 from tests.unit.clusters import cluster, without_tls
 
 HEAD = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: a, host: 10.0.0.1}]\n"

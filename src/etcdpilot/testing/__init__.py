@@ -1,4 +1,4 @@
-"""Helpers for tests: a real cluster on this machine, pytest fixtures, and a simulated cluster."""
+"""Helpers for tests: a real cluster on this machine, and pytest fixtures."""
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from etcdpilot.observing.given_certificates import with_given
 from etcdpilot.observing.trust import with_trust
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.planning.given import given_refusals, given_warnings
-from etcdpilot.testing.simulated_host import SimulatedHost
+from tests.doubles.simulated_host import SimulatedHost
 from tests.outside_ca import OutsideCa
 from tests.unit.clusters import planning_input
 

@@ -27,8 +27,8 @@ from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.events import Done, Failed, PlanBecameStale
 from etcdpilot.model.plans import Plan
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
-from etcdpilot.testing.simulated_trust import SimulatedTlsCluster
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_trust import SimulatedTlsCluster
 
 FILE = """\
 name: paper

@@ -74,15 +74,15 @@ from etcdpilot.model.upkeep import (
 from etcdpilot.model.versions import Version
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule
-from etcdpilot.testing.simulated_certificates import (
+from tests.doubles.simulated_certificates import (
     simulated_authority,
     simulated_leaf,
     with_operator,
     with_phase,
 )
-from etcdpilot.testing.simulated_host import SimulatedHost
-from etcdpilot.testing.simulated_members import Harmed, SimulatedMembers
-from etcdpilot.testing.simulated_users import users_after
+from tests.doubles.simulated_host import SimulatedHost
+from tests.doubles.simulated_members import Harmed, SimulatedMembers
+from tests.doubles.simulated_users import users_after
 
 
 @dataclass
@@ -103,7 +103,7 @@ class SimulatedCluster(SimulatedMembers):
         self.carry_out(step)
         self.elect()
 
-    def carry_out(self, step: Step) -> None:  # noqa: C901 - one case for each
+    def carry_out(self, step: Step) -> None:
         match step:
             case WriteFiles(files):
                 for name, specs in files:

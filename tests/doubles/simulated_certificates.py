@@ -11,7 +11,7 @@ from typing import assert_never
 from etcdpilot.model.certificates import CertificateFacts, CertificateSpec, DistinguishedName
 from etcdpilot.model.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.model.rotation import Rotation, RotationPhase
-from etcdpilot.testing.clock import EPOCH
+from tests.doubles.clock import EPOCH
 
 
 def simulated_authority(name: str, generation: int = 1) -> AuthorityKept:

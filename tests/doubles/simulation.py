@@ -9,7 +9,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.locks import Progress
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.steps import Step
-from etcdpilot.testing.clock import ManualClock
+from tests.doubles.clock import ManualClock
 
 
 class LineCut(ClusterFailed):

@@ -22,9 +22,9 @@ from etcdpilot.model.users import AuthObservation
 from etcdpilot.model.versions import Version
 from etcdpilot.observing.members import SILENT, membership
 from etcdpilot.rendering.member_files import all_files
-from etcdpilot.testing.simulated_host import SimulatedHost, environment_of
-from etcdpilot.testing.simulation import Simulation
 from etcdpilot.workflows.opening import listed_member_ids
+from tests.doubles.simulated_host import SimulatedHost, environment_of
+from tests.doubles.simulation import Simulation
 
 
 class Harmed(AssertionError):

@@ -14,8 +14,8 @@ from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.certificates import CertificateFacts
 from etcdpilot.model.steps import Step
 from etcdpilot.rendering.certificate_files import client_authority, peer_authority
-from etcdpilot.testing.simulated_cluster import SimulatedCluster
-from etcdpilot.testing.simulated_members import Harmed
+from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_members import Harmed
 
 
 @dataclass
