@@ -82,6 +82,14 @@ class SavedClusters:
         until(self._all_ready, BOOT)
         return site
 
+    def begin_empty(self) -> Site:
+        """Boot all hosts without etcd, for a cluster that is not saved."""
+        self.lab.remove_additional_addresses()
+        self.lab.clean(len(self.lab.all_hosts))
+        self._stands = dict.fromkeys((host.name for host in self.lab.all_hosts), "")
+        shutil.rmtree(self.site_folder, ignore_errors=True)
+        return self.site()
+
     def _all_ready(self) -> bool:
         """Whether the units of all members are active. A unit becomes active when its etcd has
         found a quorum."""

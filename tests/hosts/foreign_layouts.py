@@ -277,12 +277,14 @@ KUBEADM = Layout(
 SERVICES = (DEBIAN, KUBERNETES, ALLBLUE, MASTERS, CONF, KUBESPRAY, ETCDADM, ROLE)
 
 
-def build(hosts: Sequence[Host], layout: Layout, etcd: Etcd, *, later: Sequence[Host] = ()) -> None:
+def build(
+    hosts: Sequence[Host], layout: Layout, etcd: Etcd, *, later: Sequence[Host] = (), first: int = 1
+) -> None:
     """Install and start etcd with this layout on the hosts. The certificates also cover hosts that
-    join `later`."""
+    join `later`. `first`: the number in the name of the first member."""
     now = datetime.now(UTC)
     signer = make_authority(AuthoritySpec("ca", "kubernetes", key=KeyKind.RSA_2048), now)
-    names = {host: layout.members.format(number=number) for number, host in enumerate(hosts, 1)}
+    names = {host: layout.members.format(number=number) for number, host in enumerate(hosts, first)}
     cluster = ",".join(
         f"{name}={layout.scheme}://{host.address}:2380" for host, name in names.items()
     )

@@ -123,7 +123,7 @@ def command(arguments: argparse.Namespace) -> int:
         print(table(arguments.table), end="")
         return 0
     if arguments.show:
-        print(draw(arguments.seed, arguments.length), end="")
+        print(draw(arguments.seed, arguments.length, hosts=arguments.hosts), end="")
         return 0
     # An exception instead of a sudden end, so that the cluster of this run is removed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -135,12 +135,17 @@ def command(arguments: argparse.Namespace) -> int:
     into.parent.mkdir(parents=True, exist_ok=True)
     logs = into.parent / "sequences"
     seeds = range(arguments.seed, arguments.seed + arguments.runs)
-    chosen = [(f"{place}-{seed}", seed, draw(seed, arguments.length)) for seed in seeds]
+    chosen = [
+        (f"{place}-{seed}", seed, draw(seed, arguments.length, hosts=arguments.hosts))
+        for seed in seeds
+    ]
     if arguments.replay:
         chosen = [
             (Path(file).stem, 0, Sequence.parse(Path(file).read_text()))
             for file in arguments.replay
         ]
+    if not arguments.hosts and any(sequence.variant.adopted for *_, sequence in chosen):
+        sys.exit("An adopted cluster needs --hosts.")
     with attempts(hosts=arguments.hosts) as attempt:
         for name, seed, sequence in chosen:
             if arguments.release not in ("", sequence.release) or not is_possible(sequence):
@@ -153,6 +158,7 @@ def command(arguments: argparse.Namespace) -> int:
                 "seed": seed,
                 "commit": version,
                 "release": sequence.release,
+                "variant": list(sequence.variant.lines()),
             }
             row |= {
                 "outcome": outcome,

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 
+from tests.sequences.places import LAYOUTS
 from tests.sequences.sequence import (
     NEXT_RELEASES,
     Command,
@@ -11,6 +13,7 @@ from tests.sequences.sequence import (
     Fault,
     Moment,
     Sequence,
+    Variant,
     Words,
 )
 
@@ -32,6 +35,9 @@ COMMANDS = {
     "recover nospace": 1,
     "pki renew": 2,
     "pki rotate-ca": 2,
+    "upkeep run": 4,
+    "user": 3,
+    "password root": 2,
     "down": 2,
     "up": 1,
     "decline": 3,
@@ -53,16 +59,17 @@ FAULTS = {
 DECLINED = ("member add", "member remove", "member replace", "upgrade", "restart")
 # Only during these commands may a member lose its data. An acknowledged write may exist on only two
 # of three members. If one of them is being replaced, the other one has the last copy.
-STEADY = ("set", "restart", "upgrade", "defrag", "backup", "pki", "up", "decline")
+STEADY = ("set", "restart", "upgrade", "defrag", "backup", "pki", "upkeep", "up", "decline")
 RETENTIONS = ("1h", "2h", "3h", "4h")
 
 
-def draw(seed: int, length: int = 0) -> Sequence:
-    """The sequence of this seed. `length`: number of commands; by default 3 to 6."""
+def draw(seed: int, length: int = 0, *, hosts: bool = False) -> Sequence:
+    """The sequence of this seed. `length`: number of commands; by default 3 to 6. Only clusters on
+    `hosts` can be adopted."""
     chance = Random(f"sequence {seed}")
     release = chance.choice(list(NEXT_RELEASES))
     members = chance.choice((1, 2, 3, 3, 3, 3, 3, 5))
-    sequence = Sequence(release, members, ())
+    sequence = Sequence(release, members, (), draw_variant(chance, hosts=hosts))
     agreed, commands = ExpectedState.at_first(sequence), list[Command]()
     length = length or chance.randint(3, 6)
     while len(commands) < length:
@@ -75,7 +82,15 @@ def draw(seed: int, length: int = 0) -> Sequence:
     if chance.random() < 0.2:
         killed = Fault(draw_moment(chance, timed=False), ("kill", "controller"))
         commands.append(Command(("destroy",), (killed,)))
-    return Sequence(release, members, tuple(commands))
+    return replace(sequence, commands=tuple(commands))
+
+
+def draw_variant(chance: Random, *, hosts: bool) -> Variant:
+    auth = chance.random() < 0.5
+    if hosts and chance.random() < 0.5:
+        name = chance.choice(list(LAYOUTS))
+        return Variant(bool(LAYOUTS[name].certificates), auth, name)
+    return Variant(chance.random() < 0.7, auth)
 
 
 def chosen(chance: Random, weights: dict[str, int]) -> str:
@@ -94,6 +109,8 @@ def draw_command(chance: Random, agreed: ExpectedState, kind: str) -> Words | No
             return ("member", verb, chance.choice(sorted(agreed.members)))
         case ["upgrade"]:
             return ("upgrade", chance.choice(NEXT_RELEASES[agreed.release]))
+        case ["user"]:
+            return ("user", f"app-{len(agreed.users)}")
         case ["decline"]:
             declined = draw_command(chance, agreed, chance.choice(DECLINED))
             return ("decline", *declined) if declined else None

@@ -12,17 +12,23 @@ import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
+
+import yaml
 
 from lab.etcd_binaries import etcd_folder
 from lab.faulting.faults import NEW_DISK
 from lab.faulting.operations import move_to
 from lab.faulting.stages import SavedClusters
 from lab.host import Host
+from lab.probes import until
 from lab.site import Site
+from tests.etcd_versions import Etcd
+from tests.hosts import foreign_layouts
 from tests.local.changing import Cluster
-from tests.sequences.sequence import MOST_MEMBERS, ExpectedState, Sequence, Words
+from tests.sequences.sequence import MOST_MEMBERS, ExpectedState, Sequence, Variant, Words
 
 ROOT = Path(__file__).resolve().parents[2]
 BOOT = 120.0
@@ -39,8 +45,23 @@ etcd:
     auto-compaction-retention: 1h
   source: {{directory: {folder}}}
 hosts: {{kind: local}}
+tls: {{mode: {mode}}}
 members:
 """
+# The writer logs in with etcdpilot's certificate, or without TLS as this user.
+WRITER = "writer"
+AUTH = f"""\
+auth:
+  users:
+    - {{name: {WRITER}, roles: [root], login: password}}
+"""
+# Clusters of other tools to which etcdpilot can add members: the CA key is on their hosts.
+LAYOUTS = {
+    "debian": foreign_layouts.DEBIAN,
+    "one-directory": foreign_layouts.ALLBLUE,
+    "etcd-conf": foreign_layouts.CONF,
+    "etcdadm": foreign_layouts.ETCDADM,
+}
 
 
 def nothing() -> None:
@@ -55,6 +76,7 @@ class Place(ABC):
     file: Path
     state: Path
     confirmed: Words = ("--yes",)  # for commands that replace the whole cluster
+    variant: Variant
 
     @abstractmethod
     def start(self, sequence: Sequence) -> None:
@@ -130,6 +152,23 @@ class Place(ABC):
 
     # The same for local members and test hosts
 
+    @property
+    def scheme(self) -> str:
+        return "https" if self.variant.tls else "http"
+
+    def login(self) -> str:
+        """USER:PASSWORD, if clients need one."""
+        if self.variant.tls or not self.variant.auth:
+            return ""
+        return f"{WRITER}:{self.password_file(WRITER).read_text().strip()}"
+
+    def password_file(self, user: str) -> Path:
+        return self.state / "passwords" / user
+
+    def add_user(self, name: str) -> None:
+        line = f"    - {{name: {name}, roles: [root], login: password}}\n"
+        self.file.write_text(self.file.read_text().replace(AUTH, AUTH + line))
+
     def run(self, words: list[str], timeout: float, **more: Any) -> tuple[int | None, str]:
         """Exit code and output. The code is None if the command was killed after `timeout`
         seconds."""
@@ -144,12 +183,14 @@ class Place(ABC):
             out, _ = process.communicate()
             return None, out
 
-    def etcdctl(self, agreed: ExpectedState, *words: str) -> str:
+    def etcdctl(self, agreed: ExpectedState, *words: str, login: str = "") -> str:
         """The output of etcdctl; empty if it failed."""
         keys = {"CACERT": "ca.crt", "CERT": "client.crt", "KEY": "client.key"}
-        access = {f"ETCDCTL_{name}": str(self.state / file) for name, file in keys.items()} | {
-            "ETCDCTL_API": "3"
-        }
+        access = {"ETCDCTL_API": "3"}
+        if self.variant.tls:
+            access |= {f"ETCDCTL_{name}": str(self.state / file) for name, file in keys.items()}
+        if login := login or self.login():
+            access["ETCDCTL_USER"] = login
         program = str(etcd_folder() / agreed.release / "etcdctl")
         settings = [f"{name}={value}" for name, value in access.items()]
         process = self.spawn(
@@ -181,10 +222,11 @@ class LocalPlace(Place):
         self.cluster.ports = reserve_port_pairs()
         self.state.mkdir(parents=True, mode=0o700)
         self.state.parent.chmod(0o700)
-        text = FILE.format(release=sequence.release, folder=etcd_folder() / sequence.release)
-        self.file.write_text(
-            text + "".join(self.cluster.line(number) + "\n" for number in range(sequence.members))
-        )
+        self.variant, release = sequence.variant, sequence.release
+        mode = "mutual" if self.variant.tls else "off"
+        text = FILE.format(release=release, folder=etcd_folder() / release, mode=mode)
+        text += "".join(self.cluster.line(number) + "\n" for number in range(sequence.members))
+        self.file.write_text(text + (AUTH if self.variant.auth else ""))
         self.cluster.run("up")
 
     def spawn(self, words: list[str], **more: Any) -> subprocess.Popen[Any]:
@@ -195,7 +237,7 @@ class LocalPlace(Place):
         )
 
     def endpoints(self) -> list[str]:
-        return [f"https://127.0.0.1:{client}" for client, _ in self.cluster.ports]
+        return [f"{self.scheme}://127.0.0.1:{client}" for client, _ in self.cluster.ports]
 
     def client_url(self, name: str) -> str:
         return self.endpoints()[number_of(name)]
@@ -245,25 +287,60 @@ class LocalPlace(Place):
 
 
 class HostsPlace(Place):
-    """Members on test hosts, `etcd-0` on the first one. Each sequence begins with the same saved
-    cluster of three members, to which members are added, or from which they are removed."""
+    """Members on test hosts, `etcd-0` on the first one. A cluster that etcdpilot has built with TLS
+    begins as a saved one of three members, to which members are added, or from which they are
+    removed. The others are built for each sequence."""
 
     name = "prod"
     confirmed = ("--yes", "--yes-i-mean", "prod")
 
     def __init__(self, stages: SavedClusters) -> None:
         self.stages = stages
+        self.site: Site = stages.site()
         self.wiped = 0
 
     def start(self, sequence: Sequence) -> None:
+        self.variant, self.data = sequence.variant, "/var/lib/etcd"
+        if self.variant.adopted:
+            self.adopt(sequence)
+        elif self.variant.tls:
+            self.copy_saved_cluster(sequence)
+        else:
+            self.build_without_tls(sequence)
+        self.folder, self.file, self.state = self.site.folder, self.site.file, self.site.state
+        if self.variant.auth:
+            self.site.write(self.file.read_text() + AUTH).apply()
+
+    def adopt(self, sequence: Sequence) -> None:
+        layout = replace(LAYOUTS[self.variant.adopted], members="etcd-{number}")
+        self.site, self.data = self.stages.begin_empty(), layout.data
+        hosts, folder = self.site.lab.all_hosts, etcd_folder() / sequence.release
+        members, later = hosts[: sequence.members], hosts[sequence.members :]
+        foreign_layouts.build(members, layout, Etcd(sequence.release, folder), later=later, first=0)
+        words = ("adopt", *(host.address for host in members))
+        until(lambda: self.site.run(*words, code=None).returncode == 0, BOOT)
+        described = self.site.run(*words).stdout
+        # Only the section `etcd` is written again: the file says `off` where it means a word.
+        section = re.search(r"(?m)^etcd:.*\n(?: .*\n)*", described)
+        assert section is not None, described
+        etcd = yaml.load(section[0], yaml.BaseLoader)["etcd"]
+        etcd["source"] = {"directory": str(folder)}
+        etcd.setdefault("options", {})["auto-compaction-retention"] = "0"
+        self.site.write(described.replace(section[0], yaml.safe_dump({"etcd": etcd})))
+
+    def build_without_tls(self, sequence: Sequence) -> None:
+        self.site = self.stages.begin_empty()
+        addresses = (host.address for host in self.site.lab.all_hosts[: sequence.members])
+        self.site.init_with(etcd_folder() / sequence.release, *addresses)
+        text = re.sub(r"(?m)^tls:\n(?: .*\n)*", "tls: {mode: off}\n", self.site.file.read_text())
+        self.site.write(text).apply()
+
+    def copy_saved_cluster(self, sequence: Sequence) -> None:
         faults = (fault.words for command in sequence.commands for fault in command.faults)
         small = next(
             ((number_of(words[1]), *NEW_DISK) for words in faults if words[0] == "fill-disk"), None
         )
-        self.site: Site = self.stages.begin(
-            self.stages.stage(sequence.release), MOST_MEMBERS, small
-        )
-        self.folder, self.file, self.state = self.site.folder, self.site.file, self.site.state
+        self.site = self.stages.begin(self.stages.stage(sequence.release), MOST_MEMBERS, small)
         for number in range(3, sequence.members):
             self.site.run(
                 "member", "add", f"etcd-{number}", self.host(f"etcd-{number}").address, "--yes"
@@ -275,9 +352,8 @@ class HostsPlace(Place):
         return self.site.lab.start(words, **{"cwd": self.folder, **more})
 
     def endpoints(self) -> list[str]:
-        return [
-            f"https://{host.address}:2379" for host in self.site.lab.all_hosts[:MOST_MEMBERS]
-        ] + [f"https://{move_to(self.site)}:2379"]
+        addresses = [host.address for host in self.site.lab.all_hosts[:MOST_MEMBERS]]
+        return [f"{self.scheme}://{each}:2379" for each in (*addresses, move_to(self.site))]
 
     def client_url(self, name: str) -> str:
         moved = name == "etcd-1" and f"host: {move_to(self.site)}" in self.file.read_text()
@@ -308,8 +384,8 @@ class HostsPlace(Place):
 
     def wipe(self, name: str) -> Undo:
         self.wiped += 1
-        script = f"systemctl stop etcd; test ! -e /var/lib/etcd || mv /var/lib/etcd /var/lib/etcd.lost-{self.wiped}"
-        self.host(name).run(script)
+        lost = f"{self.data}.lost-{self.wiped}"
+        self.host(name).run(f"systemctl stop etcd; test ! -e {self.data} || mv {self.data} {lost}")
         return nothing
 
     def cut_off(self, name: str) -> Undo:

@@ -7,6 +7,7 @@ import json
 import os
 import pty
 import re
+import secrets
 import signal
 import subprocess
 import time
@@ -32,6 +33,7 @@ SUGGESTED = re.compile(
     r"etcdpilot ((?:apply|up|member|restart|recover|restore|pki|upgrade|defrag)\b[^\n`,;()]*)"
 )
 APPLY = ("apply", "--yes")
+UPKEEP = ("upkeep", "run")
 
 
 class Violation(Exception):
@@ -127,6 +129,12 @@ class Runner:
             case ("set", option, value):
                 self.place.edit(option, value)
                 words = APPLY
+            case ("user", name):
+                self.place.add_user(name)
+                words = APPLY
+            case ("password", user):
+                self.place.password_file(user).write_text(secrets.token_hex(12) + "\n")
+                words = APPLY
             case ("member", "update", name):
                 moved = self.place.move(name)
                 if moved is None:
@@ -164,7 +172,7 @@ class Runner:
                 from lab.etcd_binaries import etcd_folder
 
                 return (*words, "--etcd-dir", str(etcd_folder() / release), "--yes")
-            case ("member", "move-leader", _) | ("up",) | ("backup", _):
+            case ("member", "move-leader", _) | ("up",) | ("backup" | "upkeep", _):
                 return words
             case ("down",):
                 return (*words, *self.place.confirmed)
@@ -189,6 +197,9 @@ class Runner:
         for _ in range(ATTEMPTS):
             if code == 0 and typed == words:
                 return
+            if code == 1 and typed == words == UPKEEP and followed[UPKEEP]:
+                self.require_only_findings()
+                return
             if code in (2, 3) and self.is_complete(words, before):
                 return
             typed = (
@@ -204,6 +215,14 @@ class Runner:
         raise Violation(
             f"`{' '.join(words)}` never finishes; its last output ({code}):\n{output[-1500:]}"
         )
+
+    def require_only_findings(self) -> None:
+        """`upkeep run` leaves what `doctor` finds to a person, such as a release with known bugs.
+        Once the cluster is repaired, all its other tasks must succeed."""
+        self.settle()
+        _, output = self.type(UPKEEP)
+        if failed := set(re.findall(r"(?m)^\s*✗ (\S+)", output)) - {"doctor"}:
+            raise Violation(f"`upkeep run` fails at {sorted(failed)}:\n{output[-1500:]}")
 
     def is_complete(self, words: Words, before: dict[str, str]) -> bool:
         """Whether a `member` command had already finished its change when it was interrupted, so
@@ -462,9 +481,22 @@ class Runner:
             there = set(self.etcdctl("get", prefix, "--prefix", "--keys-only").split())
             if lost := sorted(acknowledged - there):
                 raise Violation(f"{len(lost)} acknowledged writes are lost: {lost[:5]}")
+        self.require_users()
         for option, value in self.agreed.options.items():
             if f"{option}: {value}\n" not in self.place.file.read_text():
                 raise Violation(f"the cluster file must set {option} to {value}, but does not")
+
+    def require_users(self) -> None:
+        """Each user logs in with the password in its file, and nobody gets in without one."""
+        variant = self.agreed.variant
+        if not variant.auth:
+            return
+        for user in ("root", *sorted(self.agreed.users)):
+            login = f"{user}:{self.place.password_file(user).read_text().strip()}"
+            if not self.etcdctl("get", "any", "-w", "json", login=login):
+                raise Violation(f"{user} cannot log in with the password in its file")
+        if self.etcdctl("get", "any", "-w", "json", login="nobody:wrong"):
+            raise Violation("authentication is off")
 
     def destroy(self, faults: tuple[Fault, ...]) -> None:
         """Run `destroy` as the last command. Afterwards, no etcd may run."""
@@ -513,12 +545,12 @@ class Runner:
         )
         return found
 
-    def etcdctl(self, *words: str, survivor: str = "") -> str:
+    def etcdctl(self, *words: str, survivor: str = "", login: str = "") -> str:
         """The answer of the first member that gives one. With `survivor`, only this member is
         asked."""
         for endpoint in self.urls(survivor):
             said = self.place.etcdctl(
-                self.agreed, "--endpoints", endpoint, "--dial-timeout", "1s", *words
+                self.agreed, "--endpoints", endpoint, "--dial-timeout", "1s", *words, login=login
             )
             if said:
                 return said
@@ -532,7 +564,10 @@ class Runner:
 
     def begin_writing(self) -> None:
         into = self.place.folder / f"written-{len(self.kept)}.json"
-        self.writer = LoadProcess(self.place.endpoints(), into, keys=self.place.state, rate=RATE)
+        keys = self.place.state if self.agreed.variant.tls else None
+        self.writer = LoadProcess(
+            self.place.endpoints(), into, keys=keys, login=self.place.login(), rate=RATE
+        )
         self.writer.begin(lambda command: self.place.spawn(command, cwd=ROOT))
 
     def end_writing(self) -> None:

@@ -2,12 +2,14 @@
 
     etcd 3.5.35
     members 3
+    with auth
     member add etcd-3
       before step 2: kill etcd-1
       at 300 ms: suspend etcd-0 2000 ms
     upgrade 3.6.16
       in step 4 + 50 ms: kill controller
 
+The first lines describe the cluster. `with auth`, `without tls` and `adopted LAYOUT` are optional.
 Each command has a line. Below it are the faults that begin while it runs, each with its moment.
 Steps have the numbers that the command prints. `before step 2`: step 2 was announced, but has not
 begun. `after step 2`: it is done, but this is not recorded yet. `at 300 ms`: 300 ms after the start
@@ -79,20 +81,37 @@ class Command:
 
 
 @dataclass(frozen=True, slots=True)
+class Variant:
+    """`adopted`: a key of `places.LAYOUTS`, if etcdpilot has not built the cluster."""
+
+    tls: bool = True
+    auth: bool = False
+    adopted: str = ""
+
+    def lines(self) -> Iterator[str]:
+        if self.adopted:
+            yield f"adopted {self.adopted}"
+        if not self.tls:
+            yield "without tls"
+        if self.auth:
+            yield "with auth"
+
+
+@dataclass(frozen=True, slots=True)
 class Sequence:
     release: str
     members: int
     commands: tuple[Command, ...]
+    variant: Variant = field(default_factory=Variant)
 
     def __str__(self) -> str:
-        return (
-            "\n".join([f"etcd {self.release}", f"members {self.members}", *map(str, self.commands)])
-            + "\n"
-        )
+        cluster = (f"etcd {self.release}", f"members {self.members}", *self.variant.lines())
+        return "\n".join([*cluster, *map(str, self.commands)]) + "\n"
 
     @classmethod
     def parse(cls, text: str) -> Sequence:
         release, members, commands = "", 0, list[Command]()
+        variant = Variant()
         for line in text.splitlines():
             if not line.strip() or line.startswith("#"):
                 continue
@@ -101,29 +120,36 @@ class Sequence:
                 fault = Fault(Moment.parse(moment), tuple(happens.split()))
                 commands[-1] = replace(commands[-1], faults=(*commands[-1].faults, fault))
                 continue
-            words = line.split()
-            if words[0] == "etcd":
-                release = words[1]
-            elif words[0] == "members":
-                members = int(words[1])
-            else:
-                commands.append(Command(tuple(words)))
-        return cls(release, members, tuple(commands))
+            match line.split():
+                case ["etcd", release]:
+                    pass
+                case ["members", number]:
+                    members = int(number)
+                case ["adopted", layout]:
+                    variant = replace(variant, adopted=layout)
+                case ["without", "tls"]:
+                    variant = replace(variant, tls=False)
+                case ["with", "auth"]:
+                    variant = replace(variant, auth=True)
+                case words:
+                    commands.append(Command(tuple(words)))
+        return cls(release, members, tuple(commands), variant)
 
 
 @dataclass(frozen=True, slots=True)
 class ExpectedState:
-    """What the user has agreed to so far: the members, the release, and the options."""
+    """What the user has agreed to so far: the members, the release, options and users."""
 
     members: frozenset[str]
     release: str
+    variant: Variant
     options: dict[str, str] = field(default_factory=dict)
+    users: frozenset[str] = frozenset()  # that were added during the sequence
 
     @classmethod
     def at_first(cls, sequence: Sequence) -> ExpectedState:
-        return cls(
-            frozenset(f"etcd-{number}" for number in range(sequence.members)), sequence.release
-        )
+        members = frozenset(f"etcd-{number}" for number in range(sequence.members))
+        return cls(members, sequence.release, sequence.variant)
 
     def after(self, words: Words) -> ExpectedState | None:
         """What is agreed after the user has confirmed this command. None if the command is not
@@ -147,6 +173,13 @@ class ExpectedState:
                 return replace(self, release=release) if possible else None
             case ("set", option, value):
                 return replace(self, options={**self.options, option: value})
+            case ("user", name):
+                possible = self.variant.auth and name not in self.users
+                return replace(self, users=self.users | {name}) if possible else None
+            case ("password", _):
+                return self if self.variant.auth else None
+            case ("pki", *_):
+                return self if self.variant.tls else None
             case ("decline", *declined):
                 return self if self.after(tuple(declined)) else None
             case ("recover", "quorum"):

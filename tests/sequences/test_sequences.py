@@ -13,7 +13,8 @@ import pytest
 
 from tests.extent import LONG
 from tests.sequences.command import is_possible, run_locally
-from tests.sequences.drawing import draw
+from tests.sequences.drawing import COMMANDS, draw
+from tests.sequences.places import LAYOUTS
 from tests.sequences.sequence import Moment, Sequence
 
 FOUND = sorted((Path(__file__).parent / "found").glob("*.txt"))
@@ -56,9 +57,18 @@ def test_sequence_that_once_broke_a_promise(file: Path) -> None:
 
 def test_a_seed_always_gives_the_same_sequence_and_its_text_reads_back() -> None:
     for seed in range(300):
-        drawn = draw(seed)
-        assert drawn == draw(seed)
+        drawn = draw(seed, hosts=True)
+        assert drawn == draw(seed, hosts=True)
         assert Sequence.parse(str(drawn)) == drawn
+
+
+def test_every_variant_and_every_command_is_drawn() -> None:
+    drawn = [draw(seed, hosts=True) for seed in range(300)]
+    assert {each.variant.adopted for each in drawn} == {"", *LAYOUTS}
+    kinds = {(each.variant.tls, each.variant.auth, bool(each.variant.adopted)) for each in drawn}
+    assert len(kinds) == 8
+    typed = {" ".join(command.words) for each in drawn for command in each.commands}
+    assert [kind for kind in COMMANDS if not any(each.startswith(kind) for each in typed)] == []
 
 
 def test_a_failure_is_shortened_to_the_command_and_the_fault_that_cause_it() -> None:

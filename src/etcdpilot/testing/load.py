@@ -220,7 +220,13 @@ class LoadProcess:
     report."""
 
     def __init__(
-        self, endpoints: Sequence[str], into: Path, *, keys: Path | None = None, rate: float = 200.0
+        self,
+        endpoints: Sequence[str],
+        into: Path,
+        *,
+        keys: Path | None = None,
+        login: str = "",
+        rate: float = 200.0,
     ) -> None:
         self.into = into
         words = ["--endpoints", ",".join(endpoints), "--rate", str(rate), "--into", str(into)]
@@ -230,6 +236,7 @@ class LoadProcess:
             "etcdpilot.testing.load",
             *words,
             *(["--keys", str(keys)] if keys else []),
+            *(["--user", login] if login else []),
         ]
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -263,8 +270,10 @@ class LoadProcess:
 
 async def main(arguments: argparse.Namespace) -> None:
     keys = ClientFiles(Path(arguments.keys)) if arguments.keys else None
+    user, _, password = arguments.user.partition(":")
+    tls = keys.tls() if keys else None
     load = Load(
-        Client(arguments.endpoints.split(","), keys.tls() if keys else None),
+        Client(arguments.endpoints.split(","), tls, user=user or None, password=password),
         arguments.rate,
         arguments.attempt,
     )
@@ -288,6 +297,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser()
     parser.add_argument("--endpoints", required=True)
     parser.add_argument("--keys", default="")
+    parser.add_argument("--user", default="", metavar="USER:PASSWORD")
     parser.add_argument("--rate", type=float, default=200.0)
     parser.add_argument("--attempt", type=float, default=1.0)
     parser.add_argument("--into", required=True)
