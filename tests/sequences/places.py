@@ -203,8 +203,13 @@ class Place(ABC):
         return out if process.returncode == 0 else ""
 
     def edit(self, option: str, value: str) -> None:
-        """Change the value of an option in the cluster file, and nothing else."""
-        text, count = re.subn(rf"(?m)^(\s+{option}: ).*$", rf"\g<1>{value}", self.file.read_text())
+        """Set an option in the cluster file, and change nothing else."""
+        text = self.file.read_text()
+        if "\n  options:\n" not in text:
+            text = text.replace("\netcd:\n", "\netcd:\n  options:\n")
+        if f" {option}: " not in text:
+            text = text.replace("\n  options:\n", f"\n  options:\n    {option}: \n")
+        text, count = re.subn(rf"(?m)^(\s+{option}: ).*$", rf"\g<1>{value}", text)
         assert count == 1, f"{option} is not in {self.file}"
         self.file.write_text(text)
 
@@ -320,12 +325,10 @@ class HostsPlace(Place):
         words = ("adopt", *(host.address for host in members))
         until(lambda: self.site.run(*words, code=None).returncode == 0, BOOT)
         described = self.site.run(*words).stdout
-        # Only the section `etcd` is written again: the file says `off` where it means a word.
         section = re.search(r"(?m)^etcd:.*\n(?: .*\n)*", described)
         assert section is not None, described
-        etcd = yaml.load(section[0], yaml.BaseLoader)["etcd"]
+        etcd = yaml.safe_load(section[0])["etcd"]
         etcd["source"] = {"directory": str(folder)}
-        etcd.setdefault("options", {})["auto-compaction-retention"] = "0"
         self.site.write(described.replace(section[0], yaml.safe_dump({"etcd": etcd})))
 
     def build_without_tls(self, sequence: Sequence) -> None:
