@@ -320,9 +320,9 @@ def test_a_full_disk_is_named_and_room_lets_the_same_command_finish(folder: Fold
 
 def test_an_unexpected_error_is_printed_without_a_traceback(folder: Folder):
     breaks = (
-        "from etcdpilot.cli import main, about\nimport click\ndef fail(): raise KeyError('x')\n"
+        "from etcdpilot.cli import main, version\nimport click\ndef fail(): raise KeyError('x')\n"
     )
-    breaks += "about.version.callback = lambda **_: fail()\nmain.run()"
+    breaks += "version.version.callback = lambda **_: fail()\nmain.run()"
     done = subprocess.run(
         [sys.executable, "-c", breaks, "version"],
         env=folder.environment,

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.cli import schedule
-from etcdpilot.cli.schedule import require_files_of_root
-from etcdpilot.cli.tools import own_environment
+from etcdpilot.cli.backup import schedule
+from etcdpilot.cli.backup.schedule import require_files_of_root
+from etcdpilot.cli.ctl import own_environment
 from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.selecting import SelectedCluster

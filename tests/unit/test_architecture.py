@@ -94,6 +94,25 @@ def test_every_command_has_help():
         assert line.endswith("."), verb
 
 
+def test_every_file_in_cli_is_named_after_its_command():
+    """A subcommand is in the file of its group, or in its own file in the folder of the group."""
+    files = {"cli", "cli.main"}
+    for verb, (module, name, _) in VERBS.items():
+        if module.startswith("features."):
+            continue
+        assert module == f"cli.{verb}"
+        files.add(module)
+        command = getattr(importlib.import_module(f"etcdpilot.{module}"), name)
+        for word, each in getattr(command, "commands", {}).items():
+            home = each.callback.__module__.removeprefix("etcdpilot.")
+            if home.startswith("cli."):
+                assert home.rstrip("_") in (module, f"{module}.{word.replace('-', '_')}"), word
+                files.add(home)
+    for path in (PACKAGE / "cli").rglob("*.py"):
+        module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts)
+        assert module.removesuffix(".__init__") in files, f"{path} has no command"
+
+
 def test_no_line_of_help_is_truncated():
     for verb, (module, name, _) in VERBS.items():
         command = getattr(importlib.import_module(f"etcdpilot.{module}"), name)
@@ -122,7 +141,7 @@ def test_help_and_version_import_nothing_heavy(words: list[str]):
 
 
 def test_changes_of_a_local_cluster_import_nothing_for_ssh():
-    loading = "import sys, etcdpilot.cli.local, etcdpilot.applying.executor"
+    loading = "import sys, etcdpilot.cli.up, etcdpilot.applying.executor"
     subprocess.run(
         [sys.executable, "-c", f"{loading}; sys.exit('asyncssh' in sys.modules)"], check=True
     )

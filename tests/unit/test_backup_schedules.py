@@ -20,7 +20,7 @@ from etcdpilot.backups.checking import snapshot_named
 from etcdpilot.backups.collecting import HostSnapshot, NotKept, find, not_collected, why_overdue
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import Saved
-from etcdpilot.cli.backup import verify_all
+from etcdpilot.cli.backup.verify import verify_all
 from etcdpilot.cli.main import main
 from etcdpilot.console.backups import fitting
 from etcdpilot.console.status import backups_text
@@ -53,8 +53,8 @@ from etcdpilot.state.schedules import (
     noted_schedules,
 )
 from etcdpilot.workflows import take_over
+from etcdpilot.workflows.backup_schedule import collect
 from etcdpilot.workflows.status import known_backups
-from etcdpilot.workflows.upkeep import collect
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost
 from tests.unit.clusters import cluster, member, planning_input
@@ -394,7 +394,7 @@ def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
         assert arguments[1:3] == ("theirs", RetentionPolicy(daily=7))
         return (), (SimpleNamespace(name="the-old-one"),)
 
-    monkeypatch.setattr("etcdpilot.cli.backup.take_backup", take_backup)
+    monkeypatch.setattr("etcdpilot.cli.backup.save.take_backup", take_backup)
     monkeypatch.setattr("etcdpilot.console.backups.saved_text", str)
     monkeypatch.setattr("etcdpilot.workflows.backups.prune", prune)
     (tmp_path / "cluster.yaml").write_text(f"{EXTERNAL}backup: {{keep: {{daily: 7}}}}\n")

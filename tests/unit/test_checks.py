@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.applying.performance import RAMP_SECONDS, wanted_by
-from etcdpilot.cli.check_hosts import as_text as hosts_text
-from etcdpilot.cli.check_perf import as_text as speed_text
+from etcdpilot.cli.check.hosts import as_text as hosts_text
+from etcdpilot.cli.check.perf import as_text as speed_text
 from etcdpilot.diagnosing.machines import host_findings
 from etcdpilot.hosts.measuring import MEASURE, arguments, measured
 from etcdpilot.model.findings import Severity

@@ -26,8 +26,8 @@ from etcdpilot.libs.yaml_text import Setting
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.backup_schedule import end_schedule
 from etcdpilot.workflows.execute import CurrentFile
-from etcdpilot.workflows.upkeep import end_schedule
 from tests.extent import examples
 
 FLOW = """\

@@ -12,7 +12,7 @@ from click.shell_completion import ShellComplete
 from click.testing import CliRunner
 
 import etcdpilot
-from etcdpilot.cli.change import apply
+from etcdpilot.cli.apply import apply
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load_file
 from etcdpilot.console.errors import show

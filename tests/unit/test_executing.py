@@ -13,10 +13,10 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from etcdpilot.cli.change import make_plan
-from etcdpilot.cli.local import UpOptions, require_same_settings, what_next
 from etcdpilot.cli.main import main
-from etcdpilot.cli.pki_rotation import carry_out
+from etcdpilot.cli.pki.rotate_ca import carry_out
+from etcdpilot.cli.plan import make_plan
+from etcdpilot.cli.up import UpOptions, require_same_settings, what_next
 from etcdpilot.clusterfile.edit import set_member
 from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.console.dialog import confirm

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from etcdpilot.cli import external_members
+from etcdpilot.console import external_members
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.model.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.cluster import ClientAccess, RosterEntry

@@ -14,9 +14,9 @@ from click.testing import CliRunner
 
 from etcdpilot.applying import scheduling
 from etcdpilot.applying.scheduling import Installed
-from etcdpilot.cli.change import apply_proposal
+from etcdpilot.cli.apply import apply_proposal
 from etcdpilot.cli.main import main
-from etcdpilot.cli.upkeep_timer import install_here, upkeep_job
+from etcdpilot.cli.upkeep.install import install_here, upkeep_job
 from etcdpilot.clusterfile.load import load
 from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -47,11 +47,12 @@ from etcdpilot.planning.rotation import due_renewals_plan
 from etcdpilot.rendering.schedule import Job, service_text, timer_text
 from etcdpilot.state.directory import Identity, StateFolder
 from etcdpilot.state.maintenance import only_run, read_record, write_record
-from etcdpilot.workflows import operations, repairs
+from etcdpilot.workflows import operations
 from etcdpilot.workflows.destroy import archive
 from etcdpilot.workflows.execute import CurrentFile
-from etcdpilot.workflows.maintenance import renew_certificates
-from etcdpilot.workflows.unattended import Postponed, Proposed, SpareUnusable, change_for
+from etcdpilot.workflows.upkeep import repairs
+from etcdpilot.workflows.upkeep.maintenance import renew_certificates
+from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
 from tests.unit.clusters import cluster
 from tests.unit.test_rotation import running
 
@@ -308,7 +309,7 @@ def test_the_password_of_a_proxy_is_not_written_into_the_unit(
 
     monkeypatch.setenv("HTTPS_PROXY", "http://jo:s3cret@proxy:3128")
     monkeypatch.setattr(scheduling, "require_systemd", lambda command: None)
-    monkeypatch.setattr("etcdpilot.cli.upkeep_timer.continue_as_root", lambda instead: None)
+    monkeypatch.setattr("etcdpilot.cli.upkeep.install.continue_as_root", lambda instead: None)
     monkeypatch.setattr(scheduling, "make_writable", lambda job: None)
     monkeypatch.setattr(scheduling, "install", install)
     monkeypatch.setattr(scheduling, "try_in_unit", try_in_unit)
@@ -422,7 +423,7 @@ def test_an_interrupted_replacement_is_finished_by_apply(
     def carry_out(*_: object, **__: object) -> None:
         raise StalePlanError("The saved plan is out of date.")
 
-    monkeypatch.setattr("etcdpilot.cli.change.carry_out_anywhere", carry_out)
+    monkeypatch.setattr("etcdpilot.cli.apply.carry_out_anywhere", carry_out)
     file = tmp_path / "cluster.yaml"
     file.write_text(ON_HOSTS)
     proposed = replace(DEAD[0], host=host)

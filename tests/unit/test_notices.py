@@ -22,7 +22,7 @@ from etcdpilot.planning.notices import new_notices
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.maintenance import write_record
 from etcdpilot.state.notices import read_sent
-from etcdpilot.workflows.notifying import notify
+from etcdpilot.workflows.upkeep.notifying import notify
 
 NOW = datetime(2026, 3, 2, tzinfo=UTC)
 FULL = Trouble("backup", "The disk is full.", "0 bytes are free.", "Free space on it.")

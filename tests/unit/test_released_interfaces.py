@@ -38,7 +38,7 @@ def test_commands_flags_keys_and_python_names_of_a_release_still_exist(release):
 
 
 def test_a_removed_flag_is_a_break(monkeypatch):
-    from etcdpilot.cli.change import plan
+    from etcdpilot.cli.plan import plan
 
     monkeypatch.setattr(plan, "params", [each for each in plan.params if each.name != "out"])
     found = breaks(read_facts(HERE / FIRST / "names.txt"), inspection.names())

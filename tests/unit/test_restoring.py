@@ -20,7 +20,7 @@ from etcdpilot.applying import survivors
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.applying.survivors import SurvivorCollector
 from etcdpilot.backups.interface import StoreFailed
-from etcdpilot.cli.drilling import record_success
+from etcdpilot.cli.backup.drill import record_success
 from etcdpilot.diagnosing.returned import returned_members
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.table_values import StoredLease

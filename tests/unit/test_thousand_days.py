@@ -38,10 +38,11 @@ from etcdpilot.model.upkeep_policy import Action, AutomaticChange
 from etcdpilot.planning.starting import is_housekeeping
 from etcdpilot.state.directory import Identity, StateFolder
 from etcdpilot.state.proposals import read_history
-from etcdpilot.workflows import machines, opening, operations, repairs
+from etcdpilot.workflows import machines, opening, operations
 from etcdpilot.workflows.execute import Change, CurrentFile, require_no_refusals
-from etcdpilot.workflows.repairs import repair_problems
-from etcdpilot.workflows.unattended import (
+from etcdpilot.workflows.upkeep import repairs
+from etcdpilot.workflows.upkeep.repairs import repair_problems
+from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
     SpareUnusable,
     change_unattended,

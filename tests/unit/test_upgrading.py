@@ -16,7 +16,7 @@ import pytest
 
 from etcdpilot.applying import upgrades as applying
 from etcdpilot.applying.engine import carry_out
-from etcdpilot.cli.rolling import complete_release
+from etcdpilot.cli.upgrade import complete_release
 from etcdpilot.model.cluster import Automatic, Directory, TlsMode, earlier
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.files import Text

@@ -17,14 +17,14 @@ for module in pkgutil.walk_packages(etcdpilot.__path__, "etcdpilot."):
 """
 LOG_AS_A_LIBRARY = """
 import logging, warnings, click
-from etcdpilot.cli import main, about
+from etcdpilot.cli import main, version as module
 
 @click.command()
 def version():
     warnings.warn("from a library")
     logging.getLogger("asyncio").error("from a library")
 
-about.version = version
+module.version = version
 main.run()
 """
 UNREACHABLE = """

@@ -1,1 +1,1 @@
-"""The commands: arguments in, text or JSON out. Each group has its own file."""
+"""The commands: arguments in, text or JSON out. Each file is named after its command."""

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.change import DIFF, EVENTS
 from etcdpilot.console import documents
 from etcdpilot.console.dialog import Format, Terminal, confirm_name, format_of
+from etcdpilot.console.options import DIFF, EVENTS
 from etcdpilot.console.selecting import (
     LOCAL_FOLDER,
     NoClusterFile,

@@ -23,20 +23,20 @@ if TYPE_CHECKING:
 # In the order of `--help`. Command: (module, name of the command in it, one line of help).
 SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
     "Build and change a cluster": {
-        "up": ("cli.local", "up", "Start a TLS cluster on this machine, or start it again."),
-        "init": ("cli.start", "init", "Print a cluster file for your hosts."),
+        "up": ("cli.up", "up", "Start a TLS cluster on this machine, or start it again."),
+        "init": ("cli.init", "init", "Print a cluster file for your hosts."),
         "adopt": ("cli.adopt", "adopt", "Print the cluster file of a cluster that you have."),
-        "plan": ("cli.change", "plan", "Show what `apply` would do."),
-        "apply": ("cli.change", "apply", "Make the cluster match its file."),
+        "plan": ("cli.plan", "plan", "Show what `apply` would do."),
+        "apply": ("cli.apply", "apply", "Make the cluster match its file."),
         "member": ("cli.member", "member", "Add, remove, replace, move and list members."),
         "migrate": ("cli.migrate", "migrate", "Move a running cluster to other hosts."),
         "restart": (
-            "cli.rolling",
+            "cli.restart",
             "restart",
             "Restart the members one at a time, the leader last.",
         ),
-        "upgrade": ("cli.rolling", "upgrade", "Move all members to another release of etcd."),
-        "down": ("cli.local", "down", "Stop all members. The data is kept."),
+        "upgrade": ("cli.upgrade", "upgrade", "Move all members to another release of etcd."),
+        "down": ("cli.down", "down", "Stop all members. The data is kept."),
         "destroy": (
             "cli.destroy",
             "destroy",
@@ -44,7 +44,7 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
         ),
     },
     "Check": {
-        "status": ("cli.look", "status", "Show the state of every member."),
+        "status": ("cli.status", "status", "Show the state of every member."),
         "top": ("features.top.command", "top", "Watch members, requests and writes live."),
         "doctor": ("cli.doctor", "doctor", "Find out what is wrong, why, and what to do."),
         "dashboard": (
@@ -53,16 +53,16 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
             "Show clusters in a browser, and approve plans there.",
         ),
         "upkeep": (
-            "cli.upkeep_timer",
+            "cli.upkeep",
             "upkeep",
             "Do the regular maintenance, or show what is due.",
         ),
         "health": (
-            "cli.look",
+            "cli.health",
             "health",
             "Test reading and writing, and compare the data of all members.",
         ),
-        "check": ("cli.check_hosts", "check", "Measure hosts and the speed of a cluster."),
+        "check": ("cli.check", "check", "Measure hosts and the speed of a cluster."),
         "monitor": (
             "features.monitor.command",
             "monitor",
@@ -73,12 +73,12 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
             "lint",
             "Find errors in units, files and scripts for etcd.",
         ),
-        "journal": ("cli.about", "journal", "Show what was changed, when and by whom."),
+        "journal": ("cli.journal", "journal", "Show what was changed, when and by whom."),
     },
     "Use": {
         "kv": ("features.keys.command", "kv", "Read, write, watch, export and compare keys."),
-        "ctl": ("cli.tools", "ctl", "Run etcdctl with endpoints and certificates set."),
-        "env": ("cli.tools", "env", "Print the environment variables for etcdctl."),
+        "ctl": ("cli.ctl", "ctl", "Run etcdctl with endpoints and certificates set."),
+        "env": ("cli.env", "env", "Print the environment variables for etcdctl."),
         "confd": (
             "features.confd.command",
             "confd",
@@ -86,10 +86,10 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
         ),
     },
     "Back up and recover": {
-        "backup": ("cli.schedule", "backup", "Save, check, inspect and delete backups."),
+        "backup": ("cli.backup", "backup", "Save, check, inspect and delete backups."),
         "restore": ("cli.restore", "restore", "Restore the whole cluster from a snapshot."),
         "recover": ("cli.recover", "recover", "Recover from a lost quorum or a full database."),
-        "defrag": ("cli.space", "defrag", "Return free space in the databases to the disks."),
+        "defrag": ("cli.defrag", "defrag", "Return free space in the databases to the disks."),
         "state": (
             "cli.state",
             "state",
@@ -106,10 +106,14 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
         ),
     },
     "etcdpilot itself": {
-        "explain": ("cli.about", "explain", "Explain a code in a message, such as TLS-003 or I2."),
-        "schema": ("cli.about", "schema", "Print the JSON schema of the cluster file."),
-        "completion": ("cli.about", "completion", "Set up the TAB key for bash, zsh or fish."),
-        "version": ("cli.about", "version", "Print the version."),
+        "explain": (
+            "cli.explain",
+            "explain",
+            "Explain a code in a message, such as TLS-003 or I2.",
+        ),
+        "schema": ("cli.schema", "schema", "Print the JSON schema of the cluster file."),
+        "completion": ("cli.completion", "completion", "Set up the TAB key for bash, zsh or fish."),
+        "version": ("cli.version", "version", "Print the version."),
     },
 }
 VERBS = {name: command for commands in SECTIONS.values() for name, command in commands.items()}

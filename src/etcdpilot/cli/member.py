@@ -9,18 +9,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli import external_members
-from etcdpilot.cli.change import (
-    ALLOW_REDUCED_REDUNDANCY,
-    DIFF,
-    EVENTS,
-    YES,
-    carry_out,
-    confirm_removals,
-    waived,
-)
-from etcdpilot.cli.look import look_at_status
-from etcdpilot.console import documents
+from etcdpilot.cli.status import look_at_status
+from etcdpilot.console import documents, external_members
+from etcdpilot.console.changes import carry_out, confirm_removals
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.dialog import Terminal, confirm_steps, format_of
 from etcdpilot.console.endpoints import (
@@ -30,6 +21,7 @@ from etcdpilot.console.endpoints import (
     with_endpoints,
 )
 from etcdpilot.console.groups import RenamedOption, Verbs
+from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, DIFF, EVENTS, YES, waived
 from etcdpilot.console.selecting import SelectedCluster, require_records, with_file, with_output
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import columns

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.change import DIFF, EVENTS, YES, carry_out
+from etcdpilot.console.changes import carry_out
 from etcdpilot.console.dialog import confirm, confirm_steps, format_of
+from etcdpilot.console.options import DIFF, EVENTS, YES
 from etcdpilot.console.selecting import NoClusterFile, SelectedCluster, select_cluster, with_file
 from etcdpilot.console.suggestions import say
 from etcdpilot.files.writing import write_private

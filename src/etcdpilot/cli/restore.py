@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.change import DIFF, EVENTS
 from etcdpilot.console import suggestions
 from etcdpilot.console.backup_stores import Finder, is_path
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Question, Terminal, confirm, confirm_name, format_of
+from etcdpilot.console.options import DIFF, EVENTS
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean

@@ -18,7 +18,7 @@ from etcdpilot.applying.certificates import make_missing
 from etcdpilot.applying.client_files import clients_to_follow
 from etcdpilot.applying.clients import ClientOptions, issue_client, renew_clients
 from etcdpilot.applying.rotation import noted
-from etcdpilot.cli.pki_rotation import trust_lines
+from etcdpilot.cli.pki.rotate_ca import trust_lines
 from etcdpilot.files.writing import Owner, find_owner
 from etcdpilot.model.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.cluster import ClusterSpec

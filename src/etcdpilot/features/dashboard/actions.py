@@ -201,7 +201,7 @@ def simple_change(action: Action) -> Change:
 
 def planner_of(action: Action) -> Planner:
     from etcdpilot.planning.space import Worth
-    from etcdpilot.workflows import certificates, operations, upkeep
+    from etcdpilot.workflows import certificates, operations, space
 
     names = frozenset(action.names)
 
@@ -211,7 +211,7 @@ def planner_of(action: Action) -> Planner:
             case "restart":
                 return await operations.restart(context, names)
             case "defrag":
-                return await upkeep.defragment(context, Worth(0, 0) if names else Worth(), names)
+                return await space.defragment(context, Worth(0, 0) if names else Worth(), names)
             case "move-leader":
                 return await operations.move_leader(context, action.member or None)
             case "renew":

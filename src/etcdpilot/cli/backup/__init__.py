@@ -1,0 +1,27 @@
+"""The commands about backups. verify, show, diff, list and prune need neither etcd nor a running
+cluster."""
+
+from __future__ import annotations
+
+import click
+
+from etcdpilot.cli.backup import collect, diff, drill, list_, prune, save, schedule, show, verify
+from etcdpilot.console.groups import Verbs
+
+
+@click.group(
+    cls=Verbs,
+    commands=[
+        collect.collect,
+        diff.diff,
+        drill.drill,
+        list_.list_,
+        prune.prune,
+        save.save,
+        schedule.schedule,
+        show.show,
+        verify.verify,
+    ],
+)
+def backup() -> None:
+    """Save, check, inspect and delete backups."""

@@ -1,0 +1,81 @@
+"""`backup collect`: fetches the snapshots that members have taken."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from etcdpilot.cli.backup.prune import prune_store
+from etcdpilot.console import backups as views
+from etcdpilot.console import documents
+from etcdpilot.console.backup_stores import BackupLocation, find_where, with_target
+from etcdpilot.console.selecting import (
+    with_file,
+    with_output,
+)
+from etcdpilot.console.suggestions import say
+from etcdpilot.console.text import clean, mark
+
+if TYPE_CHECKING:
+    pass
+
+
+@click.command()
+@with_file
+@with_output
+@with_target
+@click.option(
+    "--prune",
+    "pruning",
+    is_flag=True,
+    help="Afterwards delete old backups, as `backup.keep` in the cluster file says.",
+)
+def collect(
+    file: str | None, state: str | None, output: str, url: str | None, pruning: bool
+) -> None:
+    """Fetch the snapshots that members take with `backup schedule --on-members`, verify them, and
+    store them. Exits with 1 if one cannot be stored."""
+    where = find_where(file, state, url, needs_hosts=True)
+    kept, failed = asyncio.run(collect_all(where, quiet=output == "json"))
+    if pruning:
+        asyncio.run(prune_store(where, None, yes=True))
+    if output == "json":
+        wrong = [{"member": each.member, "name": each.name, "why": each.why} for each in failed]
+        click.echo(
+            documents.dump({"kept": [views.saved_document(each) for each in kept], "failed": wrong})
+        )
+    elif not kept and not failed:
+        say(
+            "The members have no new snapshots. They take the next ones as the schedule says. To take a backup now:\n"
+            "    etcdpilot backup save"
+        )
+    sys.exit(1 if failed else 0)
+
+
+async def collect_all(where: BackupLocation, *, quiet: bool) -> tuple[list[Any], list[Any]]:
+    from etcdpilot.backups.saving import Saved
+    from etcdpilot.workflows import backup_schedule, opening
+    from etcdpilot.workflows.backups import note_verified
+
+    kept: list[Any] = []
+    failed: list[Any] = []
+    chosen = where.chosen
+    async with opening.open_cluster(chosen.wanted, chosen.state) as context:
+        async for each in backup_schedule.collect(context, where.store):
+            if isinstance(each, Saved):
+                kept.append(each)
+                note_verified(chosen.state, each.manifest, each.where)
+                text = views.saved_text(each)
+            else:
+                failed.append(each)
+                text = f"{mark(False)} {clean(each.member)} {clean(each.name)}: {clean(each.why)}".replace(
+                    " :", ":"
+                )
+            if not quiet:
+                click.echo(text)
+    for warning in dict.fromkeys(warning for each in kept for warning in each.warnings):
+        click.echo(f"! {warning}", err=True)
+    return kept, failed

@@ -1,0 +1,54 @@
+"""`backup diff`: compares two snapshots, key by key."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console import backups as views
+from etcdpilot.console.backup_stores import (
+    Finder,
+    opened_snapshot,
+    with_store,
+)
+from etcdpilot.console.completion import complete_backups
+from etcdpilot.console.selecting import with_file, with_output
+
+if TYPE_CHECKING:
+    pass
+
+
+@click.command()
+@with_file
+@with_output
+@with_store
+@click.argument("before", metavar="FILE|NAME", shell_complete=complete_backups)
+@click.argument("after", metavar="FILE|NAME|latest", shell_complete=complete_backups)
+@click.option("--prefix", default="", help="Only keys with this prefix.")
+@click.option("--exit-code", is_flag=True, help="Exit with 1 if they differ.")
+def diff(
+    file: str | None,
+    state: str | None,
+    output: str,
+    url: str | None,
+    before: str,
+    after: str,
+    prefix: str,
+    exit_code: bool,
+) -> None:
+    """Show what differs between two snapshots, key by key: added +, removed -, changed ~."""
+    finder = Finder(file, state, url)
+    changed = asyncio.run(show_diff(finder, before, after, prefix.encode(), output))
+    sys.exit(1 if exit_code and changed else 0)
+
+
+async def show_diff(finder: Finder, before: str, after: str, prefix: bytes, output: str) -> bool:
+    async with finder.snapshot(before) as (one, _), finder.snapshot(after) as (other, _):
+        with opened_snapshot(one) as older, opened_snapshot(other) as newer:
+            found = views.Difference(older, newer, prefix)
+            for line in found.json() if output == "json" else found.lines():
+                click.echo(line)
+            return found.any

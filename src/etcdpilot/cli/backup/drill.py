@@ -1,0 +1,139 @@
+"""`backup drill`: restores a backup for practice and compares it with the snapshot."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console import documents
+from etcdpilot.console.backup_stores import (
+    Finder,
+    with_store,
+)
+from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
+from etcdpilot.console.text import clean, mark, plural
+from etcdpilot.libs.snapshot.values import (
+    Manifest,
+)
+from etcdpilot.model.errors import SpecError
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.recovering import Drilled
+
+
+@click.command()
+@with_file
+@with_output
+@with_store
+@click.argument("name", metavar="[FILE|NAME|latest]", default="latest")
+@click.option(
+    "--etcd",
+    default=None,
+    help="The etcd binary to restore it with.  [default: that of the cluster file]",
+)
+@click.option(
+    "--members",
+    default=1,
+    show_default=True,
+    type=click.IntRange(1, 7),
+    help="Number of members of the temporary cluster.",
+)
+def drill(
+    file: str | None,
+    state: str | None,
+    output: str,
+    url: str | None,
+    name: str,
+    etcd: str | None,
+    members: int,
+) -> None:
+    """Restore a backup into a temporary cluster on this machine, and compare every key with the
+    backup. Exits with 1 if keys differ."""
+    sys.exit(drill_backup(Finder(file, state, url), name, etcd, members, output))
+
+
+def drill_backup(finder: Finder, name: str, etcd: str | None, members: int, output: str) -> int:
+    """Returns the exit code: 0 if the restored cluster has the same data as the snapshot."""
+    found, at = asyncio.run(run_drill(finder, name, etcd, members))
+    click.echo(documents.dump(as_document(found, at)) if output == "json" else as_text(found))
+    return 0 if found.holds else 1
+
+
+async def run_drill(
+    finder: Finder, name: str, etcd: str | None, members: int
+) -> tuple[Drilled, datetime]:
+    from etcdpilot.workflows.backups import restore_as_test
+
+    chosen = find_cluster(finder)
+    cluster = (chosen.wanted, chosen.state) if chosen is not None else None
+    async with finder.snapshot(name) as (path, recorded):
+        manifest = recorded.manifest
+        label = manifest.name if manifest is not None and not Path(name).exists() else name
+        found = await restore_as_test(path, label, manifest, cluster, etcd, members)
+        at = datetime.now(UTC)
+        if found.holds and manifest is not None:
+            await record_success(finder, path, manifest.proved(at))
+    return found, at
+
+
+def find_cluster(finder: Finder) -> SelectedCluster | None:
+    """The cluster, or None without a cluster file: a drill can also use a snapshot file alone."""
+    try:
+        return select_cluster(finder.file, finder.state, needs_hosts=False)
+    except SpecError:
+        return None
+
+
+async def record_success(finder: Finder, path: Path, manifest: Manifest) -> None:
+    """Write into the manifest that the drill succeeded, for `backup list`. For a backup in the
+    store, record it for `status` too."""
+    from etcdpilot.backups.catalogue import manifest_bytes, manifest_path, mark_proved
+    from etcdpilot.backups.interface import StoreFailed
+    from etcdpilot.files.writing import write_private
+    from etcdpilot.workflows.backups import note_verified
+
+    if manifest_path(path).exists():
+        try:
+            write_private(manifest_path(path), manifest_bytes(manifest))
+        except OSError as error:  # such as a disk that can only be read
+            click.echo(
+                f"! The result was not recorded in {manifest_path(path)}: {error.strerror}.",
+                err=True,
+            )
+    else:
+        where = finder.where
+        try:
+            await mark_proved(where.store, manifest)
+        except StoreFailed as error:  # such as a store that can only be read
+            click.echo(f"! The result was not recorded in {where.store.url}: {error.why}", err=True)
+        place = f"{where.store.url}/{manifest.snapshot_name}"
+        note_verified(where.chosen.state, manifest, place)
+
+
+def as_document(found: Drilled, at: datetime) -> dict[str, object]:
+    return {
+        "backup": found.name,
+        "holds": found.holds,
+        "etcd": found.etcd,
+        "seconds": round(found.seconds, 3),
+        "keys": found.found.keys,
+        "leases": found.found.leases,
+        "users": found.found.users,
+        "differences": list(found.found.differences),
+        "at": at.isoformat(),
+    }
+
+
+def as_text(found: Drilled) -> str:
+    comparison = found.found
+    what = f"{plural(comparison.keys, 'key')}, {plural(comparison.leases, 'lease')}, {plural(comparison.users, 'user')}"
+    head = f"{clean(found.name)} was restored with etcd {found.etcd} in {found.seconds:.1f} s"
+    if found.holds:
+        return f"{mark(True)} {head}\n  {what}: each equals the snapshot's. The temporary cluster was removed."
+    lines = [f"{mark(False)} {head}, but it differs from the snapshot"]
+    return "\n".join([*lines, *(f"  {clean(each)}" for each in comparison.differences)])

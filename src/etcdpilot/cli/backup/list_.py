@@ -1,0 +1,49 @@
+"""`backup list`: lists the backups of a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console import backups as views
+from etcdpilot.console import documents
+from etcdpilot.console.backup_stores import (
+    find_where,
+    other_folder,
+    with_store,
+)
+from etcdpilot.console.selecting import with_file, with_output
+from etcdpilot.console.suggestions import say
+
+if TYPE_CHECKING:
+    pass
+
+
+@click.command(name="list")
+@with_file
+@with_output
+@with_store
+def list_(file: str | None, state: str | None, output: str, url: str | None) -> None:
+    """List the cluster's backups from old to new, and incomplete ones.
+
+    The list also includes the backups in the state directory. Commands such as `upgrade` save a
+    snapshot there before they change the cluster. Backups that you took before you set
+    `backup.store` in the cluster file are there too.
+    """
+    from etcdpilot.backups.checking import backups
+    from etcdpilot.backups.opening import open_store
+
+    where = find_where(file, state, url)
+    stored = asyncio.run(backups(where.store, where.cluster))
+    folder = None if url else other_folder(where)
+    others = asyncio.run(backups(open_store(str(folder)), where.cluster)).backups if folder else ()
+    if output == "json":
+        click.echo(
+            documents.dump(views.backups_document(stored) | views.others_document(others, folder))
+        )
+        return
+    say(views.backups_text(stored, where.store.url))
+    if folder and others:
+        say(views.others_text(others, folder))

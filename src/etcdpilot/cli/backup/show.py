@@ -1,0 +1,77 @@
+"""`backup show`: shows the contents of a snapshot."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console import backups as views
+from etcdpilot.console.backup_stores import (
+    Finder,
+    opened_snapshot,
+    with_store,
+)
+from etcdpilot.console.completion import complete_backups
+from etcdpilot.console.selecting import with_file, with_output
+
+if TYPE_CHECKING:
+    pass
+
+
+@click.command()
+@with_file
+@with_output
+@with_store
+@click.argument("name", metavar="FILE|NAME|latest", shell_complete=complete_backups)
+@click.option("--prefix", default="", help="Only keys with this prefix.")
+@click.option("--keys", is_flag=True, help="List the keys.")
+@click.option("--values", is_flag=True, help="List the keys with their values.")
+@click.option("--sizes", is_flag=True, help="Show how much space each prefix takes.")
+@click.option(
+    "--depth",
+    default=1,
+    show_default=True,
+    type=click.IntRange(1, 20),
+    help="How many parts of a key make up a prefix.",
+)
+@click.option("--revision", "at", default=None, type=int, help="Show the keys as of this revision.")
+@click.option("--limit", default=None, type=click.IntRange(1), help="Maximum number of keys.")
+def show(
+    file: str | None,
+    state: str | None,
+    output: str,
+    url: str | None,
+    name: str,
+    prefix: str,
+    keys: bool,
+    values: bool,
+    sizes: bool,
+    depth: int,
+    at: int | None,
+    limit: int | None,
+) -> None:
+    """Show the contents of a snapshot: members, alarms, leases, users, keys and their sizes."""
+    view = views.Wanted(
+        prefix.encode(),
+        keys or values or at is not None or bool(prefix and not sizes),
+        values,
+        sizes,
+        depth,
+        at,
+        limit,
+    )
+    asyncio.run(show_snapshot(Finder(file, state, url), name, view, output))
+
+
+async def show_snapshot(finder: Finder, name: str, wanted: views.Wanted, output: str) -> None:
+    async with finder.snapshot(name) as (path, recorded):
+        with opened_snapshot(path) as database:
+            lines = (
+                views.snapshot_json(database, wanted)
+                if output == "json"
+                else views.snapshot_lines(database, wanted, recorded.manifest)
+            )
+            for line in lines:
+                click.echo(line)

@@ -1,0 +1,126 @@
+"""`check hosts`: measures whether hosts are good enough for etcd."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from etcdpilot.console.selecting import select_cluster, with_file, with_output
+from etcdpilot.console.text import clean, columns, mark, more_about, size
+
+if TYPE_CHECKING:
+    from etcdpilot.model.host_checks import HostCheck, HostReport
+
+
+LOADS = ("small", "medium", "large")
+
+
+@click.command()
+@click.option(
+    "--load",
+    type=click.Choice(LOADS),
+    default="small",
+    show_default=True,
+    help="What the cluster is meant for: up to 200, 1000 or 10,000 requests per second.",
+)
+@with_file
+@with_output
+def hosts(file: str | None, state: str | None, output: str, load: str) -> None:
+    """Check whether hosts are good enough for etcd.
+
+    Measures processors, memory, disks, clocks and the network between all hosts of the cluster
+    file, and compares them with what etcd recommends. Takes a few seconds. Exits with 1 if a
+    member could not work there.
+    """
+    from etcdpilot.console.changes import state_without_lock
+    from etcdpilot.model.hardware import Load
+    from etcdpilot.workflows.check_hosts import check_hosts
+    from etcdpilot.workflows.opening import open_cluster
+
+    chosen = select_cluster(file, state)
+
+    async def run() -> HostReport:
+        state = state_without_lock(chosen)
+        async with open_cluster(chosen.wanted, state, chosen.warnings) as context:
+            return await check_hosts(context, Load(load))
+
+    report = asyncio.run(run())
+    click.echo(as_json(report) if output == "json" else as_text(report))
+    sys.exit(1 if report.is_bad else 0)
+
+
+def as_text(report: HostReport) -> str:
+    from etcdpilot.console.diagnosis import finding_text
+
+    parts = []
+    if report.hosts:
+        head = ("host", "cores", "memory", "disk", "free", "synced write", "clock")
+        parts.append(columns(head, [host_row(host) for host in report.hosts]))
+    if report.links:
+        rows = [
+            (
+                link.source,
+                link.target,
+                milliseconds(link.round_trip),
+                "?" if link.loss is None else f"{link.loss:.0%}",
+            )
+            for link in report.links
+        ]
+        parts.append(columns(("from", "to", "round trip", "loss"), rows))
+    parts += [finding_text(finding) for finding in report.findings]
+    if report.findings:
+        parts.append(more_about([report.findings[0].rule]))
+    else:
+        parts.append(f"{mark(True)} The hosts are good enough for a {report.load.value} load.")
+    return "\n\n".join(parts)
+
+
+def host_row(host: HostCheck) -> tuple[str, ...]:
+    from etcdpilot.model.host_checks import percentile
+
+    machine = host.machine
+    return (
+        clean(host.name),
+        str(machine.cores),
+        size(machine.memory) if machine.memory else "?",
+        "rotating" if machine.rotating_disk else "SSD",
+        size(machine.free_bytes),
+        milliseconds(percentile(host.writes, 0.99) if host.writes else None),
+        f"{host.clock_ahead:+.1f} s",
+    )
+
+
+def milliseconds(seconds: float | None) -> str:
+    return "?" if seconds is None else f"{seconds * 1000:.1f} ms"
+
+
+def as_json(report: HostReport) -> str:
+    from dataclasses import asdict
+
+    from etcdpilot.console.documents import dump, finding_document
+    from etcdpilot.model.host_checks import percentile
+
+    def measured(host: HostCheck) -> dict[str, Any]:
+        times = {
+            f"p{share}": percentile(host.writes, share / 100) if host.writes else None
+            for share in (50, 99)
+        }
+        machine = {**asdict(host.machine), "memory": host.machine.memory or None}
+        return {
+            "name": host.name,
+            **machine,
+            "clock_ahead_seconds": host.clock_ahead,
+            "synced_write_seconds": times,
+        }
+
+    return dump(
+        {
+            "load": report.load.value,
+            "hosts": [measured(host) for host in report.hosts],
+            "links": [asdict(link) for link in report.links],
+            "findings": [finding_document(each) for each in report.findings],
+        }
+    )

@@ -1,0 +1,79 @@
+"""`down`: stops all members."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console.changes import format_for
+from etcdpilot.console.dialog import Terminal, confirm_name
+from etcdpilot.console.selecting import (
+    LOCAL_FOLDER,
+    select_cluster,
+    with_file,
+    with_output,
+)
+from etcdpilot.console.suggestions import say
+from etcdpilot.model.cluster import HostKind
+from etcdpilot.model.errors import Refused
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans import Plan
+    from etcdpilot.workflows.opening import ClusterContext
+
+
+@click.command()
+@click.argument("name", required=False)
+@with_file
+@with_output
+@click.option(
+    "--yes",
+    is_flag=True,
+    hidden=True,  # for scripts that pass it to every command
+)
+@click.option(
+    "--yes-i-mean",
+    "meant",
+    default=None,
+    metavar="NAME",
+    help="Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local.",
+)
+def down(
+    name: str | None, file: str | None, state: str | None, output: str, yes: bool, meant: str | None
+) -> None:
+    """Stop every member. The data is kept. `up` starts the members again."""
+    from etcdpilot.workflows import operations
+    from etcdpilot.workflows.execute import Change, execute
+
+    chosen = select_cluster(str(LOCAL_FOLDER / name / "cluster.yaml") if name else file, state)
+
+    def question(context: ClusterContext, plan: Plan) -> None:
+        if context.wanted.kind is not HostKind.LOCAL:
+            confirm_stop(context, meant)
+
+    change = Change("down", plan=operations.stop, completes=False, stops=True)
+    nothing = f"No member of {chosen.wanted.name} runs on a host that can be reached."
+    if chosen.wanted.kind is HostKind.LOCAL:
+        nothing = f"{chosen.wanted.name} is not running."
+    quiet = Terminal(question, format_for(output, events=False), nothing=nothing)
+    outcome = asyncio.run(execute(chosen.file, chosen.state, change, quiet))
+    if output == "json":
+        click.echo(json.dumps({"cluster": chosen.wanted.name, "stopped": bool(outcome.steps)}))
+    elif outcome.steps:
+        is_local = chosen.wanted.kind is HostKind.LOCAL
+        again = " ".join(["up", *([name] if name else [])]) if is_local else "apply"
+        say(f"The data is kept. To start the cluster again:  etcdpilot {again}")
+
+
+def confirm_stop(context: ClusterContext, meant: str | None) -> None:
+    name = context.wanted.name
+    refused = Refused(
+        f"{name} was not stopped.",
+        why="Stopping a cluster on real hosts must be confirmed with its name.",
+        remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
+    )
+    question = f"This stops {name} on {len(context.wanted.members)} hosts."
+    confirm_name(context, meant, question=question, refused=refused)

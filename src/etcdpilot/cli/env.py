@@ -1,0 +1,175 @@
+"""`env`: prints the settings for etcdctl and other clients."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.cli.ctl import access, external_environment, reached_through_ssh, root_login
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, with_endpoints
+from etcdpilot.console.selecting import SelectedCluster, with_file
+from etcdpilot.console.suggestions import completed, say
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.users import ROOT
+from etcdpilot.releases.etcdctl import (
+    environment_for,
+    find_etcdctl,
+)
+from etcdpilot.state.users import PASSWORDS, password_of
+
+if TYPE_CHECKING:
+    from etcdpilot.model.consumers import Program
+    from etcdpilot.rendering.consumers import ClientAccess
+
+
+@click.command()
+@with_file
+@with_endpoints
+@click.option(
+    "--for",
+    "consumer",
+    type=click.Choice(["kube-apiserver", "flannel", "patroni", "coredns", "apisix"]),
+    default=None,
+    help="Instead, print the options with which this program uses the cluster.",
+)
+@click.option(
+    "--kubernetes",
+    default=None,
+    metavar="1.29",
+    help="Warn if etcd is too old for this version of Kubernetes.",
+)
+def env(
+    file: str | None,
+    state: str | None,
+    external: ExternalCluster,
+    consumer: str | None,
+    kubernetes: str | None,
+) -> None:
+    """Print the environment variables for etcdctl: eval "$(etcdpilot env)" """
+    chosen = choose_cluster(file, state, external)
+    if isinstance(chosen, ExternalCluster):
+        print_external(chosen, consumer)
+        return
+    if kubernetes is not None:
+        warn_if_too_old(chosen, kubernetes)
+    if consumer is not None:
+        print_parameters(chosen, consumer)
+        return
+    click.echo(
+        "# etcdctl refuses flags that repeat these variables, such as --endpoints with ETCDCTL_ENDPOINTS."
+    )
+    if reached_through_ssh(chosen):
+        say(
+            "# Some members are behind a jump host, or have names that this machine cannot resolve: etcdctl alone\n"
+            "# may not reach them. Use this instead: etcdpilot ctl -- …"
+        )
+    version = chosen.wanted.version
+    for name, value in environment_for(access(chosen), use_v2=False).items():
+        if name == "ETCDCTL_API" and version is not None and version.line >= (3, 6):
+            click.echo(
+                f"unset {name}"
+            )  # this etcdctl has only one API and warns about the variable
+        else:
+            click.echo(f"export {name}={shlex.quote(value)}")
+    if root_login(chosen, ()):
+        path = chosen.state.absolute() / PASSWORDS / ROOT
+        click.echo(f'export ETCDCTL_USER={ROOT} ETCDCTL_PASSWORD="$(cat {shlex.quote(str(path))})"')
+    tool = find_etcdctl_or_none(chosen)
+    if tool is not None and shutil.which("etcdctl") is None:
+        click.echo(f'export PATH="$PATH":{shlex.quote(str(Path(tool).parent))}')
+    elif tool is not None:
+        click.echo(f"# etcdctl of this cluster's version: {tool}")
+
+
+def print_external(chosen: ExternalCluster, consumer: str | None) -> None:
+    from etcdpilot.model.consumers import Program
+    from etcdpilot.rendering import consumers
+
+    variables = external_environment(chosen)
+    if consumer is not None:
+        paths = (variables.get(f"ETCDCTL_{name}", "") for name in ("CACERT", "CERT", "KEY"))
+        access = consumers.ClientAccess(chosen.urls, *paths)
+        for line in consumers.consumer_lines(Program(consumer), access):
+            click.echo(line)
+        return
+    for name, value in variables.items():
+        click.echo(f"export {name}={shlex.quote(value)}")
+    if chosen.user:
+        click.echo("# Export the password too, as ETCDCTL_PASSWORD.")
+
+
+def print_parameters(chosen: SelectedCluster, consumer: str) -> None:
+    """Print the program's options; as comments, what must be done first."""
+    from etcdpilot.model.consumers import Program
+    from etcdpilot.rendering import consumers
+
+    program = Program(consumer)
+    paths, needed = find_certificate(chosen, program) if chosen.wanted.encrypted else ((), ())
+    access = consumers.ClientAccess(chosen.wanted.client_urls, *paths)
+    for line in consumers.consumer_lines(program, with_login(chosen, program, access)):
+        click.echo(line)
+    for line in (*needed, *consumers.first_steps(program)):
+        click.echo(f"# {completed(line)}")
+
+
+def with_login(chosen: SelectedCluster, program: Program, access: ClientAccess) -> ClientAccess:
+    """With user and password, if the program needs them. They exist after the next `apply`."""
+    auth = chosen.wanted.auth
+    names = [each.etcd_user for each in chosen.wanted.consumers if each.program is program]
+    user = auth.user(names[0] if names else program.value) if auth else None
+    if user is None or not program.uses_http:
+        return access
+    password = password_of(chosen.state.absolute(), user)
+    return access if password is None else replace(access, user=user.name, password=password)
+
+
+def find_certificate(
+    chosen: SelectedCluster, program: Program
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The paths of CA, certificate and key of a program, and what must be done to have them."""
+    from etcdpilot.model.consumers import DEFAULTS
+    from etcdpilot.rendering.consumer_files import default_paths
+    from etcdpilot.state.clients import issued_clients
+
+    name = program.value
+    for consumer in chosen.wanted.consumers:
+        if consumer.program is program:
+            return default_paths(consumer), (
+                f"`etcdpilot apply` writes these files on the hosts of {name}.",
+            )
+    for client in reversed(issued_clients(chosen.state.absolute())):
+        if client.name == name:
+            place = f"{client.directory}/{name}"
+            return (f"{client.directory}/ca.crt", f"{place}.crt", f"{place}.key"), ()
+    directory = DEFAULTS[program].certificates
+    without_user = " --without-user" if program.uses_http else ""
+    needed = (
+        f"Create these files, and copy them to {directory} on the hosts of {name}:",
+        f"    etcdpilot pki client {name}{without_user} --out {name}",
+    )
+    return (f"{directory}/ca.crt", f"{directory}/{name}.crt", f"{directory}/{name}.key"), needed
+
+
+def warn_if_too_old(chosen: SelectedCluster, kubernetes: str) -> None:
+    from etcdpilot.rendering.consumers import too_old_for
+
+    if chosen.wanted.version is None:
+        return
+    try:
+        why = too_old_for(chosen.wanted.version, kubernetes)
+    except ValueError as error:
+        raise SpecError(f"{error}.") from error
+    if why:
+        click.echo(f"! {why}", err=True)
+
+
+def find_etcdctl_or_none(chosen: SelectedCluster) -> str | None:
+    try:
+        return find_etcdctl(chosen.wanted)
+    except SpecError:
+        return None

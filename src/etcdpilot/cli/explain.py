@@ -1,0 +1,32 @@
+"""`explain`: explains the codes in messages."""
+
+from __future__ import annotations
+
+import json
+
+import click
+
+from etcdpilot.console.completion import complete_codes
+from etcdpilot.console.selecting import with_output
+
+
+@click.command()
+@click.argument("code", required=False, shell_complete=complete_codes)
+@with_output
+def explain(code: str | None, output: str) -> None:
+    """Explain a code in a message: what it means, why it matters and what to do. Without CODE, list
+    all codes."""
+    from dataclasses import asdict
+
+    from etcdpilot.console import explanations
+    from etcdpilot.model.codes import EXPLANATIONS
+
+    if code is None:
+        found = {name: asdict(each) for name, each in EXPLANATIONS.items()}
+        click.echo(json.dumps(found, indent=2) if output == "json" else explanations.list_text())
+        return
+    name = explanations.find_code(code)
+    if output == "json":
+        click.echo(json.dumps({"code": name, **asdict(EXPLANATIONS[name])}, indent=2))
+    else:
+        click.echo(explanations.explanation_text(name))

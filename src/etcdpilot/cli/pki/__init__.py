@@ -1,0 +1,26 @@
+"""`etcdpilot pki`: the certificates of a cluster. The commands that work like cfssl's are in
+features/cfssl/."""
+
+from __future__ import annotations
+
+import click
+
+from etcdpilot.cli.pki import check, client, import_, renew, request, rescue, rotate_ca, status
+from etcdpilot.console.groups import Verbs
+
+
+@click.group(
+    cls=Verbs,
+    commands=[
+        check.check,
+        client.client,
+        import_.import_,
+        renew.renew,
+        request.request,
+        rescue.rescue,
+        rotate_ca.rotate_ca,
+        status.status,
+    ],
+)
+def pki() -> None:
+    """Manage the cluster's certificates and check any certificate. Also has cfssl's commands."""

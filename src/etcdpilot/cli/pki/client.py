@@ -1,0 +1,156 @@
+"""`pki client`: issues client certificates."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from datetime import timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console.selecting import select_cluster, with_file, with_output
+from etcdpilot.console.text import clean, mark
+from etcdpilot.model.errors import SpecError
+
+if TYPE_CHECKING:
+    from etcdpilot.applying.clients import ClientOptions
+    from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.model.recorded_state import IssuedClient
+
+
+NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+PARTS = ("C", "ST", "L", "O", "OU")
+
+
+@click.command()
+@click.argument("name")
+@with_file
+@with_output
+@click.option(
+    "--cn",
+    default="",
+    help="Common name. It is the etcd user name if etcd's auth is on.  [default: as before, or NAME]",
+)
+@click.option(
+    "--without-user",
+    is_flag=True,
+    help="Leave out the common name. Programs that use etcd's HTTP API and log in with a password need this.",
+)
+@click.option(
+    "--out",
+    type=click.Path(path_type=Path),
+    default=Path(),
+    metavar="DIR",
+    help="Directory for the files.  [default: the current one]",
+)
+@click.option(
+    "--owner",
+    default=None,
+    metavar="USER[:GROUP]",
+    help="User who will own the files, such as postgres.  [default: as before, or you]",
+)
+@click.option(
+    "--subject",
+    multiple=True,
+    metavar="PART=VALUE",
+    help="Part of the subject: O=payments, OU=…, C=…. Can be repeated.",
+)
+@click.option(
+    "--days",
+    type=click.IntRange(1, 36500),
+    default=None,
+    help="How long the certificate is valid.  [default: as long as those of members]",
+)
+@click.option("--force", is_flag=True, help="Replace files that were not issued by this command.")
+def client(
+    name: str,
+    file: str | None,
+    state: str | None,
+    output: str,
+    cn: str,
+    without_user: bool,
+    out: Path,
+    owner: str | None,
+    subject: tuple[str, ...],
+    days: int | None,
+    force: bool,
+) -> None:
+    """Issue a client certificate for a program: NAME.crt, NAME.key, and ca.crt, which the program
+    must trust.
+
+    Run the command again to renew the files. Files that are replaced keep their owner and mode.
+    """
+    from etcdpilot.applying.clients import ClientOptions
+    from etcdpilot.files.writing import find_owner
+    from etcdpilot.observing.clock import SystemClock
+    from etcdpilot.state.directory import StateFolder
+    from etcdpilot.workflows import certificates
+
+    if not NAME.fullmatch(name):
+        raise SpecError(
+            f"{name!r} cannot be used as a file name.",
+            remedy="Use letters, digits, dots, dashes and underscores.",
+        )
+    if cn and without_user:
+        raise click.UsageError("--cn and --without-user cannot be used together.")
+    chosen = select_cluster(file, state)
+    lifetime = timedelta(days=days) if days else None
+    belongs_to = find_owner(owner) if owner else None
+    options = ClientOptions(
+        name, cn, out, tuple(map(part, subject)), lifetime, force, belongs_to, not without_user
+    )
+    issued = certificates.issue_client(
+        chosen.wanted, StateFolder(chosen.state), options, SystemClock()
+    )
+    click.echo(
+        as_json(issued, options) if output == "json" else as_text(issued, options, chosen.wanted)
+    )
+
+
+def part(text: str) -> tuple[str, str]:
+    name, _, value = text.partition("=")
+    if name not in PARTS or not value:
+        raise SpecError(
+            f"--subject does not accept {text!r}.",
+            remedy=f"Write one of {', '.join(PARTS)} with a value, such as O=etcd. For the common name, use --cn.",
+        )
+    return name, value
+
+
+def as_text(issued: IssuedClient, options: ClientOptions, wanted: ClusterSpec) -> str:
+    paths = (options.certificate, options.key, options.trusted)
+    certificate, key, trusted = (shlex.quote(str(path)) for path in paths)
+    user = "" if issued.common_name else ", without a common name"
+    files = f"{options.certificate}, {options.key} and {options.trusted}"
+    access = []
+    if wanted.auth is None:
+        access = [
+            "The program can read and write all keys, unless you list users under `auth` in the cluster file."
+        ]
+    return "\n".join(
+        [
+            f"{mark(True)} Certificate for {clean(issued.common_name or issued.name)}{user}, "
+            f"valid until {issued.not_after[:10]}: {clean(files)}",
+            *access,
+            "Read a key with it:",
+            f"    etcdpilot kv get KEY --endpoints {','.join(wanted.client_urls)} \\",
+            f"        --cacert {clean(trusted)} --cert {clean(certificate)} --key {clean(key)}",
+        ]
+    )
+
+
+def as_json(issued: IssuedClient, options: ClientOptions) -> str:
+    document = {
+        "name": issued.name,
+        "common_name": issued.common_name,
+        "certificate": str(options.certificate),
+        "key": str(options.key),
+        "ca": str(options.trusted),
+        "not_before": issued.not_before,
+        "not_after": issued.not_after,
+        "fingerprint": issued.fingerprint,
+    }
+    return json.dumps(document, indent=2)

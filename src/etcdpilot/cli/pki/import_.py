@@ -1,0 +1,107 @@
+"""`pki import`: takes certificates that a CA outside etcdpilot has signed."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.cli.pki.request import PATH, with_present_addresses
+from etcdpilot.console.selecting import select_cluster, with_file, with_output
+from etcdpilot.console.suggestions import completed
+from etcdpilot.console.text import clean
+from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.permissions import require_trusted
+from etcdpilot.files.reading import is_stream
+from etcdpilot.model.errors import SpecError
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.lock import locked
+
+if TYPE_CHECKING:
+    from etcdpilot.applying.requesting import ImportedCertificates
+
+
+@click.command("import")
+@click.argument("files", nargs=-1, type=PATH, metavar="[FILE]...")
+@with_file
+@with_output
+@click.option(
+    "--ca",
+    type=PATH,
+    help="Certificate of the authority that signed the certificates. This can be an intermediate authority.",
+)
+@click.option(
+    "--peer-ca",
+    type=PATH,
+    help="The same for peer certificates, if another authority signed them.",
+)
+def import_(
+    files: tuple[Path, ...],
+    file: str | None,
+    state: str | None,
+    output: str,
+    ca: Path | None,
+    peer_ca: Path | None,
+) -> None:
+    """Import certificates that an authority outside etcdpilot signed. If one of them has a problem,
+    all of them are rejected.
+
+    FILE contains one or more certificates, and intermediates if there are any. Each certificate is
+    assigned to the member that has its key.
+    """
+    from etcdpilot.applying.requesting import import_certificates
+
+    if not files and ca is None and peer_ca is None:
+        raise click.UsageError("Missing argument: signed certificate files, or --ca FILE.")
+    chosen, now = select_cluster(file, state), datetime.now(UTC)
+    texts = [(str(path), read(path)) for path in files]
+    trusted = [read(path) if path else None for path in (ca, peer_ca)]
+    with locked(StateFolder(chosen.state), "pki import", now):
+        taken = import_certificates(
+            asyncio.run(with_present_addresses(chosen)),
+            chosen.state,
+            texts,
+            trusted[0],
+            trusted[1],
+            now,
+        )
+    click.echo(import_as_json(taken) if output == "json" else completed(import_as_text(taken)))
+
+
+def read(path: Path) -> bytes:
+    """The certificates of a file. Raises Refused if other users can change it, because certificates
+    decide who may use the cluster."""
+    try:
+        if not is_stream(path):
+            require_trusted(path, "The certificate file", there=True)
+        return clean_pem(path.read_bytes(), str(path))
+    except OSError as error:
+        raise SpecError(f"{path} cannot be read.", why=f"{error.strerror}.") from None
+
+
+def import_as_text(taken: ImportedCertificates) -> str:
+    lines = [f"! {Path(each.where).stem} {each.what}. {each.why}" for each in taken.warnings]
+    trusted = [*(f"the certificate of {name}" for name in taken.names), *taken.authorities]
+    lines.append(f"Imported: {', '.join(trusted)}.")
+    if taken.missing:
+        lines.append(f"Still missing: {', '.join(taken.missing)}.")
+    else:
+        lines.append("Nothing is missing. To install them:\n    etcdpilot apply")
+    return "\n".join(clean(line) if "\n" not in line else line for line in lines)
+
+
+def import_as_json(taken: ImportedCertificates) -> str:
+    document = {
+        "imported": list(taken.names),
+        "authorities": list(taken.authorities),
+        "missing": list(taken.missing),
+        "warnings": [
+            {"rule": each.rule, "name": Path(each.where).stem, "what": each.what, "why": each.why}
+            for each in taken.warnings
+        ],
+    }
+    return json.dumps(document, indent=2)

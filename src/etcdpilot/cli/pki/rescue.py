@@ -1,0 +1,114 @@
+"""`pki rescue`: brings back a cluster whose certificates have expired."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.cli.pki.rotate_ca import carry_out
+from etcdpilot.console.dialog import (
+    confirm,
+    confirm_name,
+    confirm_steps,
+)
+from etcdpilot.console.options import DIFF, EVENTS, YES
+from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
+from etcdpilot.console.suggestions import say
+from etcdpilot.model.cluster import HostKind
+from etcdpilot.model.consumer_steps import UpdateConsumer
+from etcdpilot.model.errors import Refused
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans import Plan
+    from etcdpilot.workflows.opening import ClusterContext
+
+
+@click.command()
+@with_file
+@with_output
+@click.option(
+    "--new-ca",
+    is_flag=True,
+    help="Create a new authority, because the old one has expired or its key is lost.",
+)
+@YES
+@click.option(
+    "--yes-i-mean",
+    "meant",
+    default=None,
+    metavar="NAME",
+    help="Confirm with the name of the cluster. Needed only if the CA keys are lost and the cluster is not local. "
+    "Without this option, you are then asked for the name.",
+)
+@EVENTS
+@DIFF
+def rescue(
+    file: str | None,
+    state: str | None,
+    output: str,
+    new_ca: bool,
+    yes: bool,
+    meant: str | None,
+    events: bool,
+) -> None:
+    """Bring back a cluster whose certificates have expired. Stops all members, writes new
+    certificates and starts the members together. The data is not touched. Then the programs that
+    the cluster file lists under `consumers` get new certificates."""
+    from etcdpilot.workflows import certificates
+
+    events = events or output == "json"
+    chosen = select_cluster(file, state)
+
+    async def plan_rescue(context: ClusterContext) -> Plan:
+        return await certificates.rescue(context, new_authority=new_ca)
+
+    async def plan_rest(context: ClusterContext) -> Plan:
+        return await certificates.rescue(context, new_authority=False)
+
+    def ask(context: ClusterContext, plan: Plan) -> None:
+        if all(isinstance(each.step, UpdateConsumer) for each in plan.steps):
+            confirm_steps(yes=yes or meant == context.wanted.name)(context, plan)
+            return
+        ask_for_rescue(context, lost=certificates.is_lost(context), yes=yes, meant=meant)
+
+    # If the operator's certificate has expired, the first plan renews only that. With a valid one,
+    # the cluster may turn out to be healthy. The listed programs follow once the members answer.
+    planners = [plan_rescue, plan_rest, *([plan_rest] if chosen.wanted.consumers else [])]
+    carry_out(chosen, "pki rescue", planners, ask, events)
+    if not events:
+        say(rescued_text(chosen, new_ca=new_ca))
+
+
+def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str | None) -> None:
+    """If the CA keys are lost, it is not possible to check from here whether the cluster works. So
+    on real hosts, the user must confirm with its name."""
+    name = context.wanted.name
+    if not lost or context.wanted.kind is HostKind.LOCAL:
+        if not yes and meant != name:
+            confirm(f"Stop every member of {name}, write its certificates, and start it again?")
+        return
+    refused = Refused(
+        f"Nothing was changed on {name}.",
+        why="The keys of its authorities are not here, so its state cannot be checked, and a rescue stops every member.",
+        remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
+    )
+    confirm_name(
+        context,
+        meant,
+        question=f"This stops {name} on {len(context.wanted.members)} hosts.",
+        refused=refused,
+    )
+
+
+def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> str:
+    lines = ["", "Check it:    etcdpilot health"]
+    if new_ca:
+        who = "Every other client" if chosen.wanted.consumers else "Every client"
+        lines += [
+            f"{who} must trust the new authority ({Path(chosen.state) / 'ca.crt'}) and needs a new certificate:",
+            "    etcdpilot pki client NAME --out DIR",
+            "Keep a copy of the new CA keys elsewhere:    etcdpilot state export FILE",
+        ]
+    return "\n".join(lines)

@@ -1,0 +1,237 @@
+"""`up`: builds a cluster on this machine, or starts stopped members."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
+from etcdpilot.console import documents, plans, status, suggestions
+from etcdpilot.console.changes import format_for
+from etcdpilot.console.dialog import Format, Terminal, ignoring_closed_output
+from etcdpilot.console.options import EVENTS
+from etcdpilot.console.selecting import (
+    LOCAL_FOLDER,
+    SelectedCluster,
+    find_default,
+    read,
+    select_cluster,
+    with_file,
+    with_output,
+)
+from etcdpilot.files.reading import folder_of
+from etcdpilot.hosts.local import refuse_sudo
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.cluster import Directory
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.sentences import listed
+from etcdpilot.releases.local_binaries import named
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans import Plan
+    from etcdpilot.workflows.execute import Outcome
+
+
+DEFAULT_NAME = "dev"
+
+
+@dataclass(frozen=True, slots=True)
+class UpOptions:
+    """The options of `up`; None where an option was not given."""
+
+    members: int | None
+    etcd: str | None
+    port: int | None
+    address: str | None
+    timers: str | None
+    no_tls: bool
+
+    def to_options(self, name: str) -> LocalClusterOptions:
+        address, timers = self.address or "127.0.0.1", self.timers or "loopback"
+        return LocalClusterOptions(
+            name, self.members or 3, self.etcd, self.port, address, timers, not self.no_tls
+        )
+
+
+@click.command()
+@click.argument("name", required=False)
+@with_file
+@click.option(
+    "--members", type=click.IntRange(1, 7), default=None, help="Number of members.  [default: 3]"
+)
+@click.option(
+    "--etcd", default=None, help="The etcd binary to run.  [default: the newest one found]"
+)
+@click.option(
+    "--dir",
+    "directory",
+    default=None,
+    help="Directory of the new cluster.  [default: .etcdpilot/NAME]",
+)
+@click.option(
+    "--port",
+    type=click.IntRange(1, 65000),
+    default=None,
+    help="First port. The members use this one and the next ones.  [default: 2379, or free ones]",
+)
+@click.option(
+    "--address", default=None, help="The loopback address: 127.0.0.1 or ::1.  [default: 127.0.0.1]"
+)
+@click.option(
+    "--timers",
+    type=click.Choice(["loopback", "default"]),
+    default=None,
+    help=(
+        "Election timers. With `loopback` they are short, for members on one machine. With `default` they are etcd's own.  "
+        "[default: loopback]"
+    ),
+)
+@click.option(
+    "--no-tls", is_flag=True, help="Use http without certificates. For trying things out only."
+)
+@EVENTS
+@with_output
+def up(
+    name: str | None,
+    file: str | None,
+    state: str | None,
+    members: int | None,
+    etcd: str | None,
+    directory: str | None,
+    port: int | None,
+    address: str | None,
+    timers: str | None,
+    no_tls: bool,
+    events: bool,
+    output: str,
+) -> None:
+    """Build a cluster on this machine, or start the stopped members of an existing one.
+
+    It uses the cluster file given with -f, or ./cluster.yaml, or the local cluster NAME in
+    .etcdpilot. If the cluster exists, `up` only starts its stopped members. To build a cluster on
+    other machines, or after you have edited the cluster file, run `apply`.
+    """
+    requested = UpOptions(members, etcd, port, address, timers, no_tls)
+    etcd_text = ""
+    if (own := given_file(name, file, directory)) is not None:
+        chosen = select_cluster(str(own), state)
+    else:
+        chosen, etcd_text = local_cluster(name, directory, requested)
+    if not etcd_text:
+        require_same_settings(chosen, requested)
+    bring_up(chosen, etcd_text, format_for(output, events=events), output=output)
+
+
+def given_file(name: str | None, file: str | None, directory: str | None) -> Path | None:
+    """The cluster file that `up` has to use: -f FILE, else ./cluster.yaml unless another cluster
+    was named."""
+    if file is not None:
+        if name or directory:
+            raise SpecError(
+                "-f cannot be combined with NAME or --dir.",
+                remedy="The file already selects the cluster.",
+            )
+        return Path(file)
+    here = Path("cluster.yaml")
+    return here if here.exists() and not name and not directory else None
+
+
+def local_cluster(
+    name: str | None, directory: str | None, requested: UpOptions
+) -> tuple[SelectedCluster, str]:
+    """A local cluster, and which etcd it will run if it is new."""
+    from etcdpilot.workflows.opening import begin_local
+
+    called = name_of(name, directory)
+    file = Path(directory or LOCAL_FOLDER / called, "cluster.yaml").absolute()
+    folder = folder_of(file)
+    refuse_sudo(folder)
+    etcd_text = "" if file.exists() else begin_local(file, requested.to_options(called))
+    wanted, warnings = read(file)
+    suggestions.remember(file, find_default(), None)
+    return SelectedCluster(file, wanted, folder, warnings), etcd_text
+
+
+def name_of(name: str | None, directory: str | None) -> str:
+    """The name given; else that of the only local cluster here; else the default."""
+    if name:
+        return name
+    if directory:
+        return Path(os.path.abspath(directory)).name  # noqa: PTH100 - a link keeps its name
+    found = sorted(LOCAL_FOLDER.glob("*/cluster.yaml"))
+    return found[0].parent.name if len(found) == 1 else DEFAULT_NAME
+
+
+def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None:
+    """Refuse options that contradict the file of a cluster that exists."""
+    wanted, first = chosen.wanted, chosen.wanted.members[0]
+    agrees = {
+        f"--members {requested.members}": requested.members in (None, len(wanted.members)),
+        f"--etcd {requested.etcd}": requested.etcd is None
+        or wanted.source == Directory(str(named(requested.etcd).directory)),
+        f"--port {requested.port}": requested.port is None
+        or any(MemberUrl.parse(url).port == requested.port for url in first.listen_client_urls),
+        f"--address {requested.address}": requested.address in (None, first.host),
+        f"--timers {requested.timers}": requested.timers in (None, wanted.timers),
+        "--no-tls": not (requested.no_tls and wanted.encrypted),
+    }
+    conflicting = next((option for option, holds in agrees.items() if not holds), None)
+    if conflicting is not None:
+        raise SpecError(
+            f"{wanted.name} exists already, with other settings than {conflicting}.",
+            why=f"Its cluster file is {chosen.file}.",
+            remedy=f"Change that file and run etcdpilot apply, or create another cluster:\n"
+            f"    etcdpilot up {wanted.name}-2 {conflicting}",
+        )
+
+
+def bring_up(chosen: SelectedCluster, etcd_text: str, shown: Format, *, output: str) -> None:
+    from etcdpilot.workflows import operations
+    from etcdpilot.workflows.execute import Change, execute
+
+    if etcd_text and shown is Format.TEXT:
+        click.echo(etcd_text)
+    # Starting what is stopped needs no confirmation; nothing else is done.
+    terminal = StartTerminal(lambda context, plan: None, shown)
+    outcome = asyncio.run(
+        execute(chosen.file, chosen.state, Change("up", plan=operations.start), terminal)
+    )
+    assert outcome.status is not None
+    if output == "json" and shown is Format.NOTHING:
+        click.echo(documents.dump(documents.status_document(outcome.status)))
+    elif shown is Format.TEXT:
+        click.echo(status.status_text(outcome.status))
+        click.echo(what_next(chosen, outcome))
+    if not outcome.status.healthy:
+        raise SystemExit(1)
+
+
+class StartTerminal(Terminal):
+    """Shows the warnings of a plan, and then its steps as they are carried out."""
+
+    def show_plan(self, plan: Plan) -> None:
+        if self.format is Format.TEXT:
+            with ignoring_closed_output():
+                for line in plans.warning_lines(plan):
+                    click.echo(line)
+
+
+def what_next(chosen: SelectedCluster, outcome: Outcome) -> str:
+    call = suggestions.call()
+    if outcome.remaining is not None and outcome.remaining.refusals:
+        return "\n".join(plans.refusal_lines(outcome.remaining.refusals[0]))
+    if outcome.remaining is not None and outcome.remaining.steps:
+        return (
+            f"The cluster file contains more changes. To see them and carry them out:  {call} apply"
+        )
+    rows = outcome.status.members if outcome.status is not None else ()
+    if down := [row.name for row in rows if row.state == "down"]:
+        return f"{listed(tuple(down))} could not be started. To see why:  {call} plan"
+    if not outcome.steps:
+        return f"Nothing to do: {chosen.wanted.name} is up and unchanged."
+    return plans.first_commands(chosen.wanted)

@@ -1,0 +1,13 @@
+"""`upkeep`: the maintenance that a cluster needs regularly."""
+
+from __future__ import annotations
+
+import click
+
+from etcdpilot.cli.upkeep import install, run, status
+from etcdpilot.console.groups import Verbs
+
+
+@click.group(cls=Verbs, commands=[install.install, run.run, status.status])
+def upkeep() -> None:
+    """Renew certificates, back up, defragment and check a cluster, by hand or with a timer."""

@@ -1,0 +1,146 @@
+"""Takes backups on a schedule, and collects those that members have taken."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_schedule_on_members
+from etcdpilot.libs.yaml_text import read_document
+from etcdpilot.model.backups import DAILY, interval_of
+from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
+from etcdpilot.model.plans import Plan
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
+from etcdpilot.workflows import opening
+from etcdpilot.workflows.opening import ClusterContext
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.collecting import NotKept
+    from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.backups.saving import Saved
+    from etcdpilot.libs.yaml_text import Setting
+    from etcdpilot.workflows.execute import CurrentFile, Edit
+
+
+async def schedule_on_members(context: ClusterContext, *, remove: bool = False) -> Plan:
+    """The plan that installs timers for backups on the hosts, or removes them."""
+    from etcdpilot.planning.schedule import schedule_plan, unschedule_plan
+
+    wanted = context.wanted
+    schedule = {each.name: member_schedule(wanted, each) for each in wanted.members}
+    inputs = await opening.look(context, remember_identity(context.identity), schedule)
+    if remove:
+        return unschedule_plan(inputs)
+    return schedule_plan(inputs, access_control=await has_access_control(context))
+
+
+def set_schedule(schedule: str, keep: Mapping[str, int], *, on_members: bool) -> Edit:
+    """Write into the cluster file how often backups are taken, and which ones stay. What is empty
+    stays as it is."""
+
+    async def edit(file: CurrentFile) -> str:
+        before = file.wanted.backup
+        named = schedule or (before.schedule if before else DAILY)
+        settings: dict[str, Setting] = {"schedule": named}
+        if on_members and (before is None or not before.on_members.scheduled):
+            settings = {"on-members": {"schedule": named}}
+        if keep:
+            settings["keep"] = keep
+        text = set_backup(file.text, settings, **file.place)
+        after = opening.interpret(text, file.path)[0].backup
+        if on_members and after is not None and after.on_members.schedule != named:
+            raise SpecError(
+                f"{file.path} has another schedule for members: {after.on_members.schedule}.",
+                remedy="Change or delete `schedule` below `on-members` there. Then run:\n"
+                "    etcdpilot backup schedule --on-members",
+            )
+        return text
+
+    return edit
+
+
+def end_schedule(*, here: bool, on_members: bool) -> Edit:
+    """Ask for no regular backups any more, on this machine or on the members. `here`: nothing on
+    this machine takes any.
+
+    `backup.schedule` is also that of the members if `on-members` has none of its own.
+    """
+
+    async def edit(file: CurrentFile) -> str:
+        text = file.text
+        backup = read_document(text).get("backup") or {}
+        own = backup.get("on-members")
+        is_shared = "schedule" in backup and own is not None and "schedule" not in own
+        if on_members:
+            text = remove_schedule(text, "on-members", **file.place)
+        elif here and is_shared:
+            text = set_schedule_on_members(text, backup["schedule"], **file.place)
+        if here and (is_shared or not on_members):
+            text = remove_schedule(text, **file.place)
+        return text
+
+    return edit
+
+
+async def has_access_control(context: ClusterContext) -> bool:
+    """Whether etcd knows its clients by name; no where it does not answer, or is older than 3.5."""
+    try:
+        return (await context.connection.client().auth.status()).enabled
+    except ClusterFailed:
+        return False
+
+
+async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterator[Saved | NotKept]:
+    """Verify and store all snapshots of the timers on the hosts that are not in the store yet."""
+    from etcdpilot.backups.checking import backups
+    from etcdpilot.backups.collecting import (
+        NotKept,
+        collect_one,
+        find,
+        former_at,
+        not_collected,
+        why_overdue,
+    )
+    from etcdpilot.backups.saving import Saved
+    from etcdpilot.state.restores import read_former
+    from etcdpilot.workflows.backups import with_warnings
+    from etcdpilot.workflows.take_over import keep_state_copy
+
+    wanted = on_members(context.wanted)
+    kept = (await backups(store, context.wanted.name)).backups
+    identity, former = context.state.identity(), read_former(context.state)
+    present = int(identity.cluster_id, 16) if identity is not None and identity.formed else None
+    for member in context.wanted.members:
+        try:
+            host = await context.hosts.host(member.name)
+            found_there = await find(member, host, wanted.directory)
+        except HostFailed as error:
+            yield NotKept(member.name, "", " ".join((error.what, error.why)).strip())
+            continue
+        every = interval_of(wanted.schedule)
+        if wanted.scheduled and (why := why_overdue(found_there, every, context.clock.now())):
+            log = f"journalctl -u {timer_unit(member)}"
+            yield NotKept(member.name, "", f"{why}. On the host, this shows the reason: {log}")
+        for found in not_collected(found_there, kept, context.clock.now()):
+            before = former_at(found.taken_at, former)
+            result = await collect_one(
+                found,
+                host,
+                context.connection,
+                context.wanted.name,
+                present if before is None else before,
+                store,
+                is_present=before is None,
+            )
+            if isinstance(result, Saved):
+                note = await keep_state_copy(
+                    context.wanted, context.state.root, store, result.manifest
+                )
+                result = replace(result, notes=(*result.notes, note)) if note else result
+                result = await with_warnings(result, context)
+            yield result
+            is_recent = context.clock.now() - found.taken_at <= 2 * every
+            if isinstance(result, NotKept) and not result.name and is_recent:
+                break  # after a newer one, this one would never be fetched

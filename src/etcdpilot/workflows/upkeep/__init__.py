@@ -1,0 +1,1 @@
+"""The command `upkeep`: the automatic maintenance. Start reading in `maintenance.py`."""

@@ -1,0 +1,79 @@
+"""Checks that a run of the maintenance can reach everything that it needs, where it runs."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.cluster import HostKind
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.health import Proof
+from etcdpilot.state.directory import StateFolder
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
+    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
+
+
+async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
+    """Log in to the hosts, ask the members, write to the store, and read the CA keys."""
+    found = [await proof("write to the backup store", "", write_to_store(cluster))]
+    async with cluster.opened() as context:
+        context.state.defer_records()  # this command does not hold the lock
+        if cluster.wanted.kind is HostKind.SSH:
+            names = [member.name for member in cluster.wanted.members]
+            logins = (proof("log in to the host", name, log_in(context, name)) for name in names)
+            found += await asyncio.gather(*logins)
+        found.append(await proof("ask the members", "", ask_members(context)))
+        if cluster.wanted.has_hosts:
+            found.append(await proof("recognise the cluster on its hosts", "", plan(context)))
+    if cluster.wanted.encrypted and cluster.wanted.has_hosts:
+        found.append(await proof("read the CA keys", "", read_keys(cluster)))
+    return tuple(found)
+
+
+async def proof(what: str, where: str, trying: Awaitable[None]) -> Proof:
+    try:
+        await trying
+    except EtcdpilotError as error:
+        return Proof(what, where, False, str(error))
+    return Proof(what, where, True)
+
+
+async def log_in(context: ClusterContext, name: str) -> None:
+    await context.hosts.host(name)
+
+
+async def ask_members(context: ClusterContext) -> None:
+    from etcdpilot.backups.source import choose_source
+
+    await choose_source(context.connection)
+
+
+async def plan(context: ClusterContext) -> None:
+    """Raises what a renewal of certificates would be refused for."""
+    from etcdpilot.workflows.certificates import renew_due
+    from etcdpilot.workflows.execute import require_no_refusals
+
+    require_no_refusals(await renew_due(context))
+
+
+async def write_to_store(cluster: MaintainedCluster) -> None:
+    from etcdpilot.workflows.backups import store_of
+
+    store = store_of(cluster.wanted, cluster.root)
+    name = f"{cluster.wanted.name}/write-test-{secrets.token_hex(8)}"
+    await store.put(name, b"etcdpilot deletes this file at once\n")
+    await store.delete(name)
+
+
+async def read_keys(cluster: MaintainedCluster) -> None:
+    """SpecError if they are encrypted, and their passphrase is not there or wrong."""
+    from etcdpilot.applying.certificates import load
+
+    state = StateFolder(cluster.root)
+    for name in state.authorities():
+        load(name, state)

@@ -1,0 +1,202 @@
+"""One run of the automatic maintenance. `run` is the table of contents.
+
+Every task uses the workflow of a command, with the same lock and the same safety checks. A task
+that fails does not keep the others from running.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.certificate_steps import IssueOperatorCertificate
+from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
+from etcdpilot.model.health import SAME_DATA
+from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.upkeep_policy import Action, AutomaticChange
+from etcdpilot.planning.maintenance import due_tasks, intervals
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.maintenance import read_record, write_record
+from etcdpilot.workflows.upkeep.notifying import notify
+from etcdpilot.workflows.upkeep.repairs import repair_problems
+from etcdpilot.workflows.upkeep.unattended import (
+    MaintainedCluster,
+    Postponed,
+    Proposed,
+    change_unattended,
+)
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.execute import Outcome as Changed
+
+
+async def run(
+    cluster: MaintainedCluster,
+    only: frozenset[Task],
+    show: Callable[[TaskResult], None],
+) -> UpkeepRecord:
+    """Carry out the tasks that are due, or those in `only`, and record each result at once."""
+    state = StateFolder(cluster.root)
+    record = read_record(state)
+    tasks = tuple(only) or due_tasks(intervals(cluster.wanted), record, now())
+    for task in Task:
+        if task not in tasks:
+            continue
+        result = with_verdict(await result_of(task, cluster), cluster)
+        record = record.with_result(result, now())
+        write_record(state, record)
+        show(result)
+    return record
+
+
+async def result_of(task: Task, cluster: MaintainedCluster) -> TaskResult:
+    """Also if it fails, in whatever way. Raises NotInCharge, after which no other task may run."""
+    try:
+        return await WORK[task](cluster)
+    except NotInCharge as error:
+        error.remedy += "\nIf a timer runs here, remove it:\n    etcdpilot upkeep install --remove"
+        raise
+    except Proposed as error:
+        return done(task, error.what)
+    except (Busy, Postponed) as error:
+        return TaskResult(task, Outcome.WAITING, error.what)
+    except EtcdpilotError as error:
+        return failed(task, error)
+    except Exception as error:
+        return failed(task, cluster.explain(error))
+
+
+def with_verdict(result: TaskResult, cluster: MaintainedCluster) -> TaskResult:
+    """A task whose last change has left the cluster unhealthy needs a person."""
+    unhealthy = cluster.verdicts[-1] if cluster.verdicts else None
+    cluster.verdicts.clear()
+    if unhealthy is None:
+        return result
+    troubles = (*result.troubles, *failed(result.task, unhealthy).troubles)
+    return TaskResult(result.task, Outcome.FAILED, f"{result.text}; {unhealthy.what}", troubles)
+
+
+def failed(task: Task, error: EtcdpilotError) -> TaskResult:
+    trouble = Trouble(task.value, error.what, error.why, error.remedy)
+    return TaskResult(task, Outcome.FAILED, error.what, (trouble,))
+
+
+def done(task: Task, text: str) -> TaskResult:
+    return TaskResult(task, Outcome.DONE, text)
+
+
+async def change(cluster: MaintainedCluster, action: Action) -> tuple[Changed, list[str]]:
+    return await change_unattended(cluster, AutomaticChange(action))
+
+
+async def renew_certificates(cluster: MaintainedCluster) -> TaskResult:
+    """Those of members, of etcdpilot, and of clients whose files are on this machine."""
+    wanted, renewed = cluster.wanted, []
+    if not wanted.has_hosts or not wanted.encrypted or not wanted.tls.issued_here:
+        return done(Task.CERTIFICATES, "this cluster's certificates are not issued by etcdpilot")
+    for _ in range(2):
+        outcome, steps = await change(cluster, Action.CERTIFICATES)
+        renewed += steps
+        # With an expired certificate, etcdpilot could not see the members the first time.
+        if not any(isinstance(each.step, IssueOperatorCertificate) for each in outcome.last.steps):
+            break
+    return done(Task.CERTIFICATES, "; ".join(dict.fromkeys(renewed)) or "none is about to expire")
+
+
+async def back_up(cluster: MaintainedCluster) -> TaskResult:
+    from etcdpilot.workflows.backups import note_verified, prune, save, store_of
+
+    wanted, store = cluster.wanted, store_of(cluster.wanted, cluster.root)
+    async with cluster.opened() as context:
+        saved = await save(context, store, scheduled=True)
+    note_verified(cluster.root, saved.manifest, saved.where)
+    text = (
+        f"{saved.manifest.name} from {saved.manifest.member}, {saved.manifest.keys} keys, verified"
+    )
+    if wanted.backup is not None and wanted.backup.keep is not None:
+        _, gone = await prune(store, wanted.name, wanted.backup.keep, cluster.root, delete=True)
+        text += f"; {len(gone)} old ones deleted" if gone else ""
+    return done(Task.BACKUP, ". ".join((text, *saved.warnings)))
+
+
+async def defragment(cluster: MaintainedCluster) -> TaskResult:
+    _, steps = await change(cluster, Action.DEFRAGMENT)
+    return done(Task.DEFRAGMENT, "; ".join(steps) or "no database needs it")
+
+
+async def compare_data(cluster: MaintainedCluster) -> TaskResult:
+    """Members that do not answer are for `doctor` to report."""
+    from etcdpilot.workflows.status import health_of_cluster
+
+    async with cluster.opened() as context:
+        health = await health_of_cluster(context)
+    found = next((each for each in health.proofs if each.what == SAME_DATA), None)
+    if found is None:
+        return TaskResult(Task.COMPARE, Outcome.WAITING, "No member answers reads.")
+    if found.holds:
+        return done(Task.COMPARE, "all members that answer have the same data")
+    what = "The data of the members was compared, and is not equal."
+    if not found.checked:
+        what = "The data of the members could not be compared."
+    remedy = "To see the cause, and what to do:\n    etcdpilot doctor --compare-data"
+    trouble = Trouble(Task.COMPARE.value, what, found.why, remedy)
+    return TaskResult(Task.COMPARE, Outcome.FAILED, what, (trouble,))
+
+
+async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
+    """The newest one, into a temporary cluster on this machine."""
+    from etcdpilot.backups.catalogue import mark_proved
+    from etcdpilot.backups.checking import snapshot_named
+    from etcdpilot.workflows.backups import restore_as_test, store_of
+
+    store = store_of(cluster.wanted, cluster.root)
+    async with snapshot_named("latest", store, cluster.wanted.name, in_place=True) as (
+        path,
+        manifest,
+    ):
+        place = (cluster.wanted, cluster.root)
+        found = await restore_as_test(path, manifest.name, manifest, place)
+        if found.holds:
+            await mark_proved(store, manifest.proved(now()))
+            text = f"{manifest.name} was restored in {found.seconds:.1f} s, with all its keys"
+            return done(Task.TEST_RESTORE, text)
+    what = f"The backup {manifest.name} was restored in a test, but the restored data differs from the snapshot."
+    why = "\n".join(found.found.differences)
+    remedy = (
+        "Take a new backup, and test it:\n    etcdpilot backup save\n    etcdpilot backup drill"
+    )
+    trouble = Trouble(Task.TEST_RESTORE.value, what, why, remedy)
+    return TaskResult(Task.TEST_RESTORE, Outcome.FAILED, what, (trouble,))
+
+
+async def diagnose(cluster: MaintainedCluster) -> TaskResult:
+    """Errors and critical findings need a person."""
+    found = (await cluster.diagnose()).findings
+    bad = [each for each in found if each.severity.is_bad]
+    troubles = tuple(
+        Trouble(f"{each.rule} {each.where}", f"{each.where}: {each.what}", each.why, each.remedy)
+        for each in bad
+    )
+    if troubles:
+        text = f"found {listed(tuple(dict.fromkeys(each.rule for each in bad)))}"
+        return TaskResult(Task.DOCTOR, Outcome.FAILED, text, troubles)
+    minor = f"no errors; {len(found)} less urgent: etcdpilot doctor" if found else "no findings"
+    return done(Task.DOCTOR, minor)
+
+
+def now() -> datetime:
+    return datetime.now(UTC)
+
+
+WORK: dict[Task, Callable[[MaintainedCluster], Awaitable[TaskResult]]] = {
+    Task.CERTIFICATES: renew_certificates,
+    Task.REPAIR: repair_problems,
+    Task.BACKUP: back_up,
+    Task.DEFRAGMENT: defragment,
+    Task.COMPARE: compare_data,
+    Task.TEST_RESTORE: restore_a_backup,
+    Task.DOCTOR: diagnose,
+    Task.NOTIFY: notify,
+}

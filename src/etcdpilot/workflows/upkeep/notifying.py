@@ -1,0 +1,153 @@
+"""Sends the messages of the automatic maintenance, through a command or apprise."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shlex
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.files.permissions import is_trusted, require_private, require_trusted
+from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.maintenance import Outcome, Task, TaskResult
+from etcdpilot.model.sentences import clean
+from etcdpilot.planning.notices import new_notices
+from etcdpilot.releases.local_binaries import programs_on_path
+from etcdpilot.state.maintenance import read_record
+from etcdpilot.state.notices import read_sent, write_sent
+from etcdpilot.state.proposals import read_proposals
+
+if TYPE_CHECKING:
+    from etcdpilot.model.notices import Notice, NotifySpec
+    from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
+
+PATIENCE = 60.0  # seconds for one message
+LONGEST = 10_000  # characters in a variable; Linux refuses too long ones
+OWN = "ETCDPILOT_"  # variables that may be passphrases, which no other program gets
+AGAIN = "After correcting it, send the messages again:\n    etcdpilot upkeep run --only notify"
+
+
+async def notify(cluster: MaintainedCluster) -> TaskResult:
+    """Each message is noted once it was sent in at least one way. Otherwise the next run sends it
+    again."""
+    state, count, failure = cluster.state, 0, None
+    if cluster.policy.notify is None:
+        text = "no messages are sent, because the cluster file has no upkeep.notify"
+        return TaskResult(Task.NOTIFY, Outcome.DONE, text)
+    sent = read_sent(state)
+    for notice in tuple(new_notices(read_record(state), read_proposals(state), sent)):
+        try:
+            failure = await send(notice, cluster.policy.notify, cluster.wanted.name) or failure
+        except EtcdpilotError as error:
+            failure = error
+            continue  # the next message may be accepted
+        sent, count = sent.after(notice), count + 1
+        write_sent(state, sent)
+    if failure is not None:
+        raise failure
+    text = f"messages sent: {count}" if count else "no news"
+    return TaskResult(Task.NOTIFY, Outcome.DONE, text)
+
+
+async def send(notice: Notice, way: NotifySpec, name: str) -> EtcdpilotError | None:
+    """Send it in every configured way. Returns the error if only one of them failed."""
+    failures, ways = [], []
+    if way.command:
+        ways.append(run_command(way.command, notice, name))
+    if way.apprise:
+        ways.append(asyncio.to_thread(send_with_apprise, way.apprise, notice, name))
+    for sending in ways:
+        try:
+            await sending
+        except EtcdpilotError as error:
+            failures.append(error)
+    if failures and len(failures) == len(ways):
+        raise failures[0]
+    return failures[0] if failures else None
+
+
+async def run_command(command: str, notice: Notice, name: str) -> None:
+    """The message is on its stdin as JSON, and the most important parts in its environment."""
+    document = {
+        "cluster": name,
+        "event": notice.event.value,
+        "key": notice.key,
+        "what": notice.what,
+        "why": notice.why,
+        "remedy": notice.remedy,
+    }
+    settings = {
+        "ETCDPILOT_CLUSTER": name,
+        "ETCDPILOT_EVENT": notice.event.value,
+        "ETCDPILOT_MESSAGE": clean(notice.what)[:LONGEST],
+    }
+    others = {name: each for name, each in os.environ.items() if not name.startswith(OWN)}
+    name_of_program, *arguments = shlex.split(command)
+    program = find_program(name_of_program)
+    pipe, both = asyncio.subprocess.PIPE, asyncio.subprocess.STDOUT
+    try:
+        process = await asyncio.create_subprocess_exec(
+            program,
+            *arguments,
+            stdin=pipe,
+            stdout=pipe,
+            stderr=both,
+            env=others | settings,
+        )
+    except OSError as error:
+        raise failed(str(program), f"{error.strerror}.") from error
+    try:
+        text = json.dumps(document).encode() + b"\n"
+        output, _ = await asyncio.wait_for(process.communicate(text), PATIENCE)
+    except TimeoutError:
+        process.kill()
+        await process.wait()
+        raise failed(str(program), f"It did not end within {PATIENCE:.0f} s.") from None
+    if process.returncode:
+        said = output.decode(errors="replace").strip()[-500:]
+        raise failed(str(program), f"It ended with {process.returncode}. {said}")
+
+
+def find_program(name: str) -> Path:
+    """SpecError if there is none; Refused if other users can change it."""
+    if not name.startswith("/"):
+        found = next(filter(is_trusted, programs_on_path(name)), None)
+        if found is None:
+            raise failed(name, f"There is no program {name} on PATH. Write its full path.")
+        return found
+    try:
+        require_trusted(Path(name), "The program", there=True)
+    except OSError as error:
+        raise failed(name, f"{error.strerror}.") from error
+    return Path(name)
+
+
+def send_with_apprise(file: str, notice: Notice, name: str) -> None:
+    try:
+        import apprise
+    except ImportError:
+        raise SpecError(
+            "apprise is not installed, so no message was sent.",
+            remedy="Install it next to etcdpilot:\n    pip install 'etcdpilot[notify]'",
+        ) from None
+    try:
+        require_private(Path(file), "the addresses")  # they contain passwords
+    except OSError as error:
+        raise failed(file, f"{error.strerror}.") from error
+    config = apprise.AppriseConfig()
+    config.add(file)
+    sender = apprise.Apprise()
+    sender.add(config)
+    if not len(sender):
+        raise failed(file, "It names no service to send to.")
+    title = f"etcd cluster {name}: {notice.event.value}"
+    body = "\n\n".join(part for part in (notice.what, notice.why, notice.remedy) if part)
+    # Without the format, mail programs would show what a host has said as HTML, with its links.
+    if not sender.notify(body=clean(body), title=title, body_format=apprise.NotifyFormat.TEXT):
+        raise failed(file, "At least one service did not take the message.")
+
+
+def failed(way: str, why: str) -> SpecError:
+    return SpecError(f"A message could not be sent through {way}.", why=why, remedy=AGAIN)

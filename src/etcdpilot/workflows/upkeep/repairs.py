@@ -1,0 +1,97 @@
+"""The task `repair` of the automatic maintenance."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge
+from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble
+from etcdpilot.model.upkeep_policy import Action, AutomaticChange, ChangeHistory
+from etcdpilot.observing.evidence import others_reach
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning.repairs import (
+    changes_to_make,
+    find_problems,
+    free_spares,
+)
+from etcdpilot.state.proposals import drop_proposal, read_history, read_proposals, write_history
+from etcdpilot.workflows import opening
+from etcdpilot.workflows.upkeep.unattended import (
+    MaintainedCluster,
+    Postponed,
+    Proposed,
+    SpareUnusable,
+    change_unattended,
+)
+
+
+async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
+    """One after the other. Each is planned again from the state after the one before."""
+    history = await look_for_problems(cluster)
+    done, waiting, troubles = [], [], []
+    used: set[str] = set()  # spare hosts that this run gives to members
+    for change, reason in changes_to_make(cluster.wanted, cluster.policy, history, cluster.now()):
+        if reason:
+            waiting.append(reason)
+            continue
+        try:
+            done += await repair(cluster, change, used)
+        except NotInCharge:
+            raise
+        except Proposed as error:
+            done.append(error.what)
+        except (Busy, Postponed) as error:
+            waiting.append(error.what)
+        except EtcdpilotError as error:
+            troubles.append(Trouble(change.key, error.what, error.why, error.remedy))
+    text = "; ".join([*done, *waiting, *(each.what for each in troubles)]) or "nothing to repair"
+    if troubles:
+        return TaskResult(Task.REPAIR, Outcome.FAILED, text, tuple(troubles))
+    return TaskResult(Task.REPAIR, Outcome.WAITING if waiting else Outcome.DONE, text)
+
+
+async def look_for_problems(cluster: MaintainedCluster) -> ChangeHistory:
+    """Record what is wrong now, and drop proposals for what is not wrong any more."""
+    async with cluster.opened() as context:
+        inputs = await opening.look(context, remember_identity(context.identity))
+        found = [
+            problem
+            for problem in find_problems(inputs)
+            if problem.action is not Action.REPLACE
+            or not await others_reach(context.connection, problem.member, problem.member_id)
+        ]
+    now = cluster.now()
+    history = read_history(cluster.state, now).with_problems(found, now)
+    write_history(cluster.state, history)
+    keys = {change.key for change in found}
+    for proposal in read_proposals(cluster.state):
+        if proposal.change.action.is_repair and proposal.change.key not in keys:
+            drop_proposal(cluster.state, proposal.change.key)
+    return history
+
+
+async def repair(cluster: MaintainedCluster, change: AutomaticChange, used: set[str]) -> list[str]:
+    """The steps. A member is replaced with the first spare host that can be reached. Adds this host
+    to `used`, also if the change is only proposed."""
+    if change.action is not Action.REPLACE or change.host:
+        return (await change_unattended(cluster, change))[1]
+    missing = HostFailed(
+        change.member,
+        f"{change.title}. No spare host is left.",
+        remedy="Name another one in the cluster file, as upkeep.spare, or replace the member yourself:\n"
+        f"    etcdpilot member replace {change.member} --host HOST",
+    )
+    for host in free_spares(cluster.wanted, cluster.policy):
+        if host in used:
+            continue
+        try:
+            _, steps = await change_unattended(cluster, replace(change, host=host))
+        except SpareUnusable as error:
+            missing = error
+        except Proposed:
+            used.add(host)
+            raise
+        else:
+            used.add(host)
+            return steps
+    raise missing

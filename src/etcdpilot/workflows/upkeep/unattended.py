@@ -1,0 +1,255 @@
+"""Changes that no person watches. The cluster file says whether they are made or only proposed."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, assert_never
+
+from etcdpilot.clusterfile import edit as edit_file
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Refused
+from etcdpilot.model.upkeep import CompactHistory, DisarmNoSpace
+from etcdpilot.model.upkeep_policy import Action, AutomaticChange, MadeChange, UpkeepPolicy
+from etcdpilot.observing.clock import Clock, SystemClock
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning import unfinished
+from etcdpilot.planning.maintenance import reason_to_wait
+from etcdpilot.planning.proof import plan_of
+from etcdpilot.planning.repairs import (
+    find_problems,
+    is_still_dead,
+    other_changes,
+    remove_learner_plan,
+)
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.proposals import drop_proposal, read_history, save_proposal, write_history
+from etcdpilot.workflows import opening, operations
+from etcdpilot.workflows.execute import Change, CurrentFile
+from etcdpilot.workflows.machines import note_second_replacement
+
+if TYPE_CHECKING:
+    from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.model.diagnosis import Diagnosis
+    from etcdpilot.model.events import Event
+    from etcdpilot.model.plans import Plan
+    from etcdpilot.workflows.execute import Dialog, Outcome
+    from etcdpilot.workflows.opening import ClusterContext
+
+COMMAND = "upkeep run"
+
+
+@dataclass(frozen=True)
+class MaintainedCluster:
+    """The cluster of a cluster file, and how to reach it: managed or external."""
+
+    wanted: ClusterSpec
+    root: Path  # the state directory
+    change: Callable[[Change, Dialog], Awaitable[Outcome]]
+    opened: Callable[[], AbstractAsyncContextManager[ClusterContext]]
+    diagnose: Callable[[], Awaitable[Diagnosis]]
+    explain: Callable[[Exception], EtcdpilotError]  # for unexpected errors
+    clock: Clock = field(default_factory=SystemClock)
+    # what each change of the present task has left, if the cluster was not healthy then
+    verdicts: list[ClusterFailed | None] = field(default_factory=list)
+
+    @property
+    def policy(self) -> UpkeepPolicy:
+        return self.wanted.upkeep or UpkeepPolicy()
+
+    def now(self) -> datetime:
+        """In the time zone of this machine, as the time windows."""
+        return self.clock.now().astimezone()
+
+    @property
+    def state(self) -> StateFolder:
+        return StateFolder(self.root)
+
+
+class Proposed(Refused):
+    """The change needs a person. Its plan was saved."""
+
+
+class Postponed(Refused):
+    """The change can be made later."""
+
+
+class SpareUnusable(HostFailed):
+    """Another spare host may help."""
+
+
+@dataclass
+class Unattended:
+    """The dialog of a change that runs without a person. It agrees if the cluster file allows the
+    change. The steps are recorded in the journal."""
+
+    cluster: MaintainedCluster
+    change: AutomaticChange
+    plan: Plan | None = None  # the last one that it has agreed to
+
+    def show_plan(self, plan: Plan) -> None:
+        """The result of the task describes the plan."""
+
+    async def ask(self, context: ClusterContext, plan: Plan) -> None:
+        """Raises Proposed or Postponed if the change may not be made now."""
+        policy, state, now = self.cluster.policy, self.cluster.state, self.cluster.now()
+        if self.change.action not in policy.automatic:
+            save_proposal(state, settled(self.change, plan), plan)
+            raise Proposed(f"a change is proposed; number of steps: {len(plan.steps)}")
+        if self.plan is None:
+            history = read_history(state, now)
+            if before := history.earlier(self.change):
+                raise repeated(before)
+            if why := reason_to_wait(self.change, policy, history, now):
+                raise Postponed(why)
+            write_history(state, history.with_begun(self.change, now))
+        self.plan = plan
+
+    def show_event(self, event: Event) -> None:
+        """The journal has them."""
+
+    def conclude(self, unhealthy: ClusterFailed | None) -> None:
+        self.cluster.verdicts.append(unhealthy)
+
+
+def repeated(before: MadeChange) -> Refused:
+    """The problem is back, or the repair did not help."""
+    return Refused(
+        f"{before.change.title} again, and is not repaired automatically a second time.",
+        why=f"The automatic repair of {before.began:%Y-%m-%d %H:%M} did not last.",
+        remedy=before.change.remedy,
+    )
+
+
+def settled(change: AutomaticChange, plan: Plan) -> AutomaticChange:
+    """With what makes the same plan again, although the cluster goes on working."""
+    compacted = [each.step for each in plan.steps if isinstance(each.step, CompactHistory)]
+    return replace(change, revision=compacted[0].revision) if compacted else change
+
+
+async def change_unattended(
+    cluster: MaintainedCluster, change: AutomaticChange
+) -> tuple[Outcome, list[str]]:
+    """Make this change if it is due; returns what was done, for the record.
+
+    Raises Proposed if the cluster file does not allow it without a person, and Postponed outside
+    the time windows or after too many changes.
+    """
+    dialog = Unattended(cluster, change)
+    made = replace(change_for(change), command=COMMAND, automatic=True)
+    outcome = await cluster.change(made, dialog)
+    if dialog.plan is not None:
+        history = read_history(cluster.state, cluster.now())
+        write_history(cluster.state, history.with_ended(change, cluster.now()))
+    drop_proposal(cluster.state, change.key)
+    return outcome, what_was_done(dialog.plan)
+
+
+def what_was_done(plan: Plan | None) -> list[str]:
+    if plan is None:
+        return []
+    titles = [each.step.title for each in plan.steps]
+    if plan.new_client_urls:
+        titles.append(
+            "the client URLs have changed, so give your programs the new ones (`etcdpilot env`)"
+        )
+    return titles
+
+
+def change_for(change: AutomaticChange) -> Change:
+    """The same for the maintenance and for a person who applies a proposal."""
+    from etcdpilot.workflows import certificates, space
+
+    match change.action:
+        case Action.CERTIFICATES:
+            plan = certificates.renew_due
+        case Action.DEFRAGMENT:
+            plan = defragment_if_possible
+        case Action.NOSPACE:
+
+            async def plan(context: ClusterContext) -> Plan:
+                found = await space.make_room(context, up_to=change.revision)
+                is_full = any(isinstance(each.step, DisarmNoSpace) for each in found.steps)
+                return found if is_full else replace(found, steps=(), refusals=())
+
+        case Action.LEARNERS:
+            return remove_learner(change)
+        case Action.REPLACE:
+            return replace_dead_member(change)
+        case _:
+            assert_never(change.action)
+    return Change("apply", plan=plan, completes=False)
+
+
+def remove_learner(change: AutomaticChange) -> Change:
+    """Also from the cluster file: `apply` would add it again."""
+
+    async def edit(file: CurrentFile) -> str:
+        if change.member not in file.wanted.names:
+            return file.text
+        return edit_file.remove_member(file.text, change.member, **file.place)
+
+    async def plan(context: ClusterContext) -> Plan:
+        inputs = await opening.look(context, remember_identity(context.identity))
+        found = [each for each in find_problems(inputs) if each.key == change.key]
+        if not found and not context.done:
+            raise Postponed(f"{change.member} has started, or was removed.")
+        return remove_learner_plan(inputs, found[0]) if found else plan_of(inputs)
+
+    return Change("apply", plan=plan, edit=edit, completes=False)
+
+
+def replace_dead_member(change: AutomaticChange) -> Change:
+    """As `member replace --host`, but only while the member is dead, and without other changes."""
+    name, host = change.member, change.host
+    is_written = False  # whether the cluster file names the new host already
+
+    async def edit(file: CurrentFile) -> str:
+        nonlocal is_written
+        if name not in file.wanted.names:
+            raise Postponed(f"{name} is not in the cluster file any more.")
+        now = file.wanted.member(name)
+        if now.host == host:
+            is_written = True  # by an interrupted run
+            return file.text
+        note_second_replacement(now, host, change.member_id, file.state)
+        text = edit_file.set_member(file.text, name, "retire", change.member_id, **file.place)
+        return edit_file.set_host(text, name, host, **file.place)
+
+    async def plan(context: ClusterContext) -> Plan:
+        nonlocal is_written
+        found = await operations.plan(context)
+        if not is_still_dead(found, name):
+            raise abandoned(name) if is_written else Postponed(f"{name} answers again.")
+        is_written = True  # before the next plan of this run
+        if own := next((each for each in found.refusals if name in each.members), None):
+            raise SpareUnusable(name, own.what, why=own.why, remedy=own.remedy)
+        if not found.refusals and name in unfinished(context.wanted, found):
+            raise SpareUnusable(
+                name,
+                f"The spare host {host} for {name} cannot be reached.",
+                remedy=f"Make it reachable, or use another host:\n    etcdpilot member replace {name} --host HOST",
+            )
+        return replace(found, refusals=(*found.refusals, *other_changes(found, name)))
+
+    return Change("apply", plan=plan, edit=edit)
+
+
+def abandoned(name: str) -> Refused:
+    """The next `apply` would replace a member that works."""
+    return Refused(
+        f"{name} answers again, but the cluster file still replaces it.",
+        remedy=f"To keep {name}, write its old `host` into the cluster file again, and delete its `retire`.\n"
+        "To replace it:\n    etcdpilot apply",
+    )
+
+
+async def defragment_if_possible(context: ClusterContext) -> Plan:
+    """Without refusals if nothing is to be done anyway."""
+    from etcdpilot.planning.space import Worth
+    from etcdpilot.workflows import space
+
+    found = await space.defragment(context, Worth())
+    return found if found.steps else replace(found, refusals=())
