@@ -12,8 +12,8 @@ from etcdpilot.applying import waits
 from etcdpilot.applying.health import data_proof
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.model.abilities import OF_SYSTEMD
 from etcdpilot.model.answers import Alarm, AlarmType, HashOfKeys, Header, RangeResult
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.comparison import Effort
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
@@ -212,7 +212,7 @@ async def test_a_member_with_a_large_database_gets_more_time_to_start(size, star
         clock=clock,
         connection=None,
         recorded=SimpleNamespace(formed=True, cluster_id="1"),
-        wanted=SimpleNamespace(kind=HostKind.SSH),
+        wanted=SimpleNamespace(abilities=OF_SYSTEMD),
         note_observation=lambda _: None,
     )
     try:

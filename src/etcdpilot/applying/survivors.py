@@ -23,7 +23,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.tables import read_progress
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
 from etcdpilot.model.restoring import RestoreSource
 from etcdpilot.model.revisions import RevisionFloor
@@ -137,7 +137,7 @@ class SurvivorCollector:
 
     async def etcd_of(self, name: str) -> Path | None:
         """The directory of a matching etcd for this machine, or None."""
-        if self.wanted.kind is HostKind.LOCAL:
+        if self.wanted.abilities.runs_binaries_in_place:
             return Path(self.wanted.machine(name).paths.bin) / "etcd"
         from etcdpilot.releases.binaries import provide
         from etcdpilot.releases.local_binaries import HERE

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.hosts.sizes import size_of
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
@@ -24,14 +23,8 @@ from etcdpilot.observing.services import why_not_running
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
-# The election timeout is random, and a new member publishes its client URL up to seven seconds
-# late. A large database gets more time: `time_for_data`.
-DEADLINE = {HostKind.LOCAL: 60.0, HostKind.SSH: 120.0, HostKind.EXTERNAL: 120.0}
 FIRST_PAUSE, LONGEST_PAUSE = 0.01, 0.1
 CAUSE_EVERY = 1.0  # seconds between two checks why a member does not answer
-# How long to wait when the causes are known: systemd restarts a member every five seconds, so three
-# starts have failed by then. A local process is not restarted.
-CAUSE_STANDS = {HostKind.LOCAL: 0.0, HostKind.SSH: 15.0, HostKind.EXTERNAL: 15.0}
 # On a first start, members that listen but do not serve yet answer when they are ready.
 STARTING_SECONDS, LISTENING_SECONDS = 2.0, 1.0
 READY = "it runs and waits for the other members"
@@ -70,7 +63,7 @@ async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator
                 yield waiting_for(names, silent, why.causes, observed)
             if known_since is not None and now - known_since >= why.stands:
                 raise did_not_start(why.causes)
-            overdue = now - began - DEADLINE[context.wanted.kind]
+            overdue = now - began - context.wanted.abilities.start_seconds
             if overdue > 0 and for_data is None:
                 for_data = await time_for_data(context, *silent)
             if overdue > (for_data or 0):
@@ -117,7 +110,7 @@ class AskingWhy:
 
     def __init__(self, context: StepContext) -> None:
         self.causes: dict[str, str] = {}
-        self.stands = CAUSE_STANDS[context.wanted.kind]
+        self.stands = context.wanted.abilities.retry_seconds
         self._context, self._asked = context, context.clock.monotonic()
         self._asking: asyncio.Task[None] | None = None
 

@@ -14,7 +14,7 @@ import click
 
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.console.selecting import SelectedCluster, with_file
-from etcdpilot.model.cluster import HostKind, MemberSpec
+from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.users import ROOT
 from etcdpilot.model.v2_api import OFF_BY_DEFAULT
@@ -162,7 +162,7 @@ def client_environment(
 
 
 def reached_through_ssh(chosen: SelectedCluster) -> bool:
-    if chosen.wanted.kind is HostKind.LOCAL:
+    if not chosen.wanted.abilities.uses_ssh:
         return False
     from etcdpilot.hosts.cluster_hosts import needs_tunnels
 

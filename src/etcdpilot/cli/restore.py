@@ -16,7 +16,6 @@ from etcdpilot.console.options import DIFF, EVENTS
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.restore_steps import PrepareData
 
@@ -223,7 +222,7 @@ def confirm_restore(consent: Consent) -> Question:
             (each.step.source for each in plan.steps if isinstance(each.step, PrepareData)),
             "the snapshot",
         )
-        if context.wanted.kind is HostKind.LOCAL:
+        if not context.wanted.abilities.is_confirmed_by_name:
             if not consent.yes and consent.meant != name:
                 confirm(f"Restore {name} from {source}? Everything written since then is lost.")
             return

@@ -32,7 +32,7 @@ from etcdpilot.libs.yaml_text import (
     written,
 )
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.cluster import HostKind, MemberSpec
+from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd_options import translated
 from etcdpilot.model.versions import Version
@@ -66,7 +66,7 @@ def remove_member(
             why="A cluster needs at least one member.",
             remedy=remedy,
         )
-    if spec.kind is HostKind.LOCAL:
+    if spec.abilities.picks_ports:
         for member in spec.members[place + 1 :]:
             text = _with_ports(text, member, file_name, folder)
 

@@ -23,7 +23,7 @@ from etcdpilot.console.text import (
     terminal_width,
     wrapped,
 )
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.events import Done, Event, Failed, PlanBecameStale, Planned, Started, Waiting
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import FileChange, Plan, Refusal
@@ -197,7 +197,7 @@ def first_commands(wanted: ClusterSpec) -> str:
         f'eval "$({call} env)"': "set up this shell for etcdctl",
         f"{call} pki client NAME --out DIR": "certificate for your own program",
     }
-    if wanted.kind is HostKind.LOCAL:
+    if wanted.abilities.is_created_by_up:
         lines[f"{call} down"] = "stop it; the data stays"
     else:
         lines[f"{call} upkeep install"] = "renew certificates and take backups automatically"

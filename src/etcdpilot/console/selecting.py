@@ -17,7 +17,7 @@ from etcdpilot.console import suggestions
 from etcdpilot.files.permissions import user_name
 from etcdpilot.files.reading import folder_of
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.interfaces import with_addresses
 from etcdpilot.state.directory import StateFolder, state_root
@@ -149,7 +149,7 @@ def refuse_copy(path: Path, wanted: ClusterSpec, root: Path) -> None:
     """The members of a local cluster are in the folder of its file. From a copy elsewhere, the
     cluster would seem to be down."""
     original = root / "cluster.yaml"
-    if wanted.kind is HostKind.LOCAL and original.exists() and not original.samefile(path):
+    if wanted.abilities.lives_in_its_folder and original.exists() and not original.samefile(path):
         raise SpecError(
             f"{path} is a copy. The cluster {wanted.name} belongs to {original}.",
             remedy=f"Use that file:\n    etcdpilot -f {shlex.quote(str(original))} …\n"

@@ -7,7 +7,7 @@ from textwrap import indent
 
 from etcdpilot.console.text import clean, columns, mark, marked, size, wrapped
 from etcdpilot.diagnosing import returned
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.health import Health
 from etcdpilot.model.learners import without_learners
 from etcdpilot.model.membership import MemberState, Quorum
@@ -81,7 +81,7 @@ def suggested_commands(status: Status, wanted: ClusterSpec) -> list[str]:
     ]
     if not down:
         return joining_commands(status)
-    if wanted.kind is HostKind.LOCAL:
+    if wanted.abilities.is_created_by_up:
         return ["  To start what is down:  etcdpilot up"]
     one = len(down) == 1
     machines = f"{'machine' if one else 'machines'} of {clean(listed(tuple(down)))}"

@@ -56,7 +56,7 @@ async def open_tunnels(hosts: ClusterHosts) -> None:
     A member whose address changes has its earlier one until it restarts. Failures are ignored:
     observing the host reports them.
     """
-    if hosts.wanted.kind is not HostKind.SSH:
+    if not hosts.wanted.abilities.uses_ssh:
         return
     ways = {member.name: member for member in hosts.wanted.members}
     ways |= {earlier(member.name): member for member in hosts.wanted.before}

@@ -14,6 +14,12 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.abilities import (
+    OF_EXTERNAL_CLUSTERS,
+    OF_LOCAL_PROCESSES,
+    OF_SYSTEMD,
+    Abilities,
+)
 from etcdpilot.model.addresses import bracketed, host_part
 from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.given import GivenFiles, Signer
@@ -32,7 +38,7 @@ USUAL_NAME = "prod"  # of a cluster on hosts, if the user chooses none
 
 
 class HostKind(Enum):
-    """How the members' machines are reached."""
+    """The platform that the cluster file names. Only selects its abilities and its code."""
 
     LOCAL = "local"  # child processes of this machine
     SSH = "ssh"  # systemd services of other machines
@@ -374,9 +380,18 @@ class ClusterSpec:
         )
 
     @property
+    def abilities(self) -> Abilities:
+        match self.kind:
+            case HostKind.LOCAL:
+                return OF_LOCAL_PROCESSES
+            case HostKind.SSH:
+                return OF_SYSTEMD
+            case HostKind.EXTERNAL:
+                return OF_EXTERNAL_CLUSTERS
+
+    @property
     def has_hosts(self) -> bool:
-        """Whether etcdpilot manages the members' hosts: their files, services and data."""
-        return self.kind is not HostKind.EXTERNAL
+        return self.abilities.has_hosts
 
     @property
     def serves_v2(self) -> bool:

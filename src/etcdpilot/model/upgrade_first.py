@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.cluster import ClusterSpec, Directory, HostKind
+from etcdpilot.model.cluster import ClusterSpec, Directory
 from etcdpilot.model.releases import OLDEST_TO_UPGRADE
 from etcdpilot.model.versions import Version
 
@@ -36,7 +36,7 @@ class UpgradeFirst:
     @classmethod
     def of(cls, wanted: ClusterSpec, release: Version, down: tuple[str, ...] = ()) -> UpgradeFirst:
         named = isinstance(wanted.source, Directory)
-        return cls(release, wanted.has_hosts, down, named, wanted.kind is not HostKind.LOCAL)
+        return cls(release, wanted.has_hosts, down, named, wanted.abilities.needs_host)
 
     def steps(self, joining: Iterable[str], leaving: Iterable[str] = ()) -> str:
         """One line for each thing to do. Members that are down leave before the upgrade."""

@@ -14,7 +14,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.interface import HostQuery
 from etcdpilot.model.addresses import host_part, is_address
 from etcdpilot.model.certificates import Purpose
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.observing.causes import cause_in, words_of
 from etcdpilot.observing.services import look_at_service
@@ -101,7 +101,7 @@ def wrong_with(
 
 async def refused_by(member: MemberSpec, wanted: ClusterSpec, hosts: ClusterHosts) -> str:
     """What the logs of other members contain about connections from this host."""
-    if wanted.kind is HostKind.LOCAL:
+    if not wanted.abilities.has_separate_machines:
         return ""  # all members and clients connect from the same address
     own = await look_at_service(member, hosts)
     addresses = {address for _, address in own.interface_addresses} | set(member.addresses)

@@ -14,7 +14,7 @@ from etcdpilot.model.certificates import (
     Purpose,
     split_hosts,
 )
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec, Profile
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec, Profile
 from etcdpilot.model.files import (
     AuthorityBundle,
     FileSpec,
@@ -190,7 +190,7 @@ def client_authority(spec: ClusterSpec) -> str:
 
 def files_owner(spec: ClusterSpec, member: MemberSpec) -> str:
     """Root on hosts, so that the service cannot change them; empty for local members."""
-    return member.service.user if spec.kind is HostKind.LOCAL else "root"
+    return "root" if spec.abilities.installs_as_root else member.service.user
 
 
 ROLES = ("peer_ca", "client_ca", "server_cert", "server_key", "peer_cert", "peer_key")

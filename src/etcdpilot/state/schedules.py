@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from etcdpilot.files.writing import write_json
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.status import MissingSchedule
 from etcdpilot.state.directory import StateFolder
 
@@ -86,7 +86,7 @@ def apply_schedules_members(wanted: ClusterSpec) -> bool:
     if wanted.backup is None or not wanted.backup.on_members.scheduled:
         return False
     needs_root = wanted.auth is not None and wanted.auth.enabled
-    return wanted.kind is HostKind.SSH and (not needs_root or wanted.tls.has_client_file)
+    return wanted.abilities.has_timers and (not needs_root or wanted.tls.has_client_file)
 
 
 def only_members_back_up(wanted: ClusterSpec, state: StateFolder) -> bool:

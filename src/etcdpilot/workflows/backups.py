@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.model.backups import LastBackup
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.restoring import V2_IS_NOT_SAVED
 from etcdpilot.model.v2_api import REMOVED
@@ -161,7 +161,7 @@ async def etcd_of(wanted: ClusterSpec | None) -> str | None:
     """The version that the cluster runs; None if any version will do."""
     if wanted is None or wanted.version is None:
         return None
-    if wanted.kind is HostKind.LOCAL:
+    if wanted.abilities.runs_binaries_in_place:
         return f"{wanted.members[0].paths.bin}/etcd"
     from etcdpilot.releases.binaries import provide
     from etcdpilot.releases.local_binaries import HERE

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.machines import host_findings
 from etcdpilot.hosts import measuring
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.host_checks import HostCheck, HostReport, Link
 from etcdpilot.model.restoring import DEFAULT_QUOTA
 from etcdpilot.workflows.opening import look_at_whole_cluster, settle_bootstrap
@@ -34,7 +33,7 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
     inputs = await look_at_whole_cluster(context)
     plan = planned(context, inputs)
     members = [each for each in context.wanted.members if each.name in inputs.observed.reachable]
-    if context.wanted.kind is HostKind.LOCAL:
+    if not context.wanted.abilities.has_separate_machines:
         members = members[:1]  # all are on this machine
     measured = await asyncio.gather(*(measure(each, context) for each in members))
     ahead = await asyncio.gather(*(clock_ahead(each, context) for each in members))
@@ -52,7 +51,7 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
         (source, target, found)
         for source, found in zip(members, measured, strict=True)
         for target in context.wanted.members
-        if target is not source and context.wanted.kind is not HostKind.LOCAL
+        if target is not source and context.wanted.abilities.has_separate_machines
     ]
     links = tuple(await asyncio.gather(*(link(*pair, context) for pair in pairs)))
     quota = max(member.quota or DEFAULT_QUOTA for member in context.wanted.members)

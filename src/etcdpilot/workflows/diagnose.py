@@ -15,7 +15,6 @@ from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.comparison import Effort
 from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.evidence import DesiredState, HostEvidence
@@ -178,8 +177,8 @@ async def look_at_hosts(context: ClusterContext, files: Files) -> Hosts:
     from etcdpilot.model.files import FileSpec, Text
     from etcdpilot.observing.cluster import look
 
-    is_local = context.wanted.kind is HostKind.LOCAL
-    others = [FileSpec(path, 0o600, "root", Text("")) for path in FILES if not is_local]
+    of_consumers = FILES if context.wanted.abilities.has_separate_machines else ()
+    others = [FileSpec(path, 0o600, "root", Text("")) for path in of_consumers]
 
     async def of(name: str) -> Known[HostObservation] | Unknown:
         try:

@@ -9,7 +9,7 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec, retired
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec, retired
 from etcdpilot.model.files import Text
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import guard_path
@@ -45,7 +45,7 @@ def with_kept_timers(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
     if not wanted.unset_timers:
         return wanted
     had = [*map(first_options_in, state.machines())]
-    if not had and wanted.kind is HostKind.LOCAL:  # its exports of the state have no machines
+    if not had and wanted.abilities.lives_in_its_folder:  # exports of its state have no machines
         had = [*map(first_options_on_disk, wanted.members)]
     kept = [
         name

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.planning.membership import ABSENT
 from etcdpilot.workflows import opening
@@ -40,18 +39,18 @@ def with_member(
     if name in file.wanted.names and host in (None, file.wanted.member(name).host):
         return file.text
     entry: dict[str, str | int | tuple[str, ...]] = {"name": name}
-    if file.wanted.kind is HostKind.LOCAL:
+    if file.wanted.abilities.picks_ports:
         from etcdpilot.clusterfile.local_cluster import free_ports
 
         free = (port for port in free_ports("127.0.0.1") if port not in (client_port, peer_port))
         client_port = client_port or next(free)
         peer_port = peer_port or next(free)
-    elif host is None:
+    if host is None and file.wanted.abilities.needs_host:
         raise SpecError(
             f"{name} needs a host.",
             remedy=f"Add it to the command:\n    etcdpilot member add {name} HOST",
         )
-    else:
+    if host is not None and file.wanted.abilities.needs_host:
         entry["host"] = host
     entry |= {
         key: port for key, port in (("client-port", client_port), ("peer-port", peer_port)) if port

@@ -37,7 +37,6 @@ async def look_at_old_hosts(
     context: ClusterContext, machines: tuple[MemberSpec, ...]
 ) -> dict[MemberSpec, HostObservation]:
     """Those of these machines that answer. Most are gone for good, so none is waited for long."""
-    from etcdpilot.model.cluster import HostKind
     from etcdpilot.model.files import FileSpec, Text
     from etcdpilot.observing.cluster import look
 
@@ -46,7 +45,7 @@ async def look_at_old_hosts(
 
     async def of(machine: MemberSpec) -> HostObservation | None:
         way = Endpoint(machine.host, machine.ssh.port, secure=False)
-        if wanted.kind is HostKind.SSH and await time_to_connect(way, CONNECT_SECONDS) is None:
+        if wanted.abilities.uses_ssh and await time_to_connect(way, CONNECT_SECONDS) is None:
             return None
         marker = FileSpec(machine.paths.marker, 0o600, "root", Text(""))
         try:

@@ -27,7 +27,6 @@ from etcdpilot.console.selecting import (
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import mark
 from etcdpilot.files.permissions import find_weakness, own_code, user_name
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.restoring import V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder
@@ -134,7 +133,7 @@ def schedule(
         from etcdpilot.applying.scheduling import require_systemd
 
         typed = " ".join(["backup schedule", schedule_ or when or "", *keep_words(keep)])
-        on_hosts = chosen.wanted.kind is HostKind.SSH
+        on_hosts = chosen.wanted.abilities.has_timers
         typed = " ".join(typed.split())
         require_systemd(typed, on_hosts=on_hosts)  # before the file asks for it
         continue_as_root(
@@ -160,7 +159,7 @@ def asked_for_members(chosen: SelectedCluster) -> bool:
     then the command fails, and names all possibilities."""
     from etcdpilot.applying.scheduling import has_systemd
 
-    if has_systemd() or chosen.wanted.kind is not HostKind.SSH or not sys.stdin.isatty():
+    if has_systemd() or not chosen.wanted.abilities.has_timers or not sys.stdin.isatty():
         return False
     click.echo(
         "This machine does not run systemd, so it cannot install a timer for the backups. To use cron, answer no, and add "
@@ -194,7 +193,7 @@ def edit_for(
 def install_on_members(
     chosen: SelectedCluster, edit: Edit | None, *, removing: bool, yes: bool, events: bool
 ) -> None:
-    if chosen.wanted.kind is HostKind.LOCAL:
+    if not chosen.wanted.abilities.has_timers:
         raise SpecError(
             "Local clusters cannot take backups on their members' hosts.",
             remedy="Install the schedule on this machine:\n    etcdpilot backup schedule",

@@ -6,7 +6,6 @@ import asyncio
 import secrets
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.health import Proof
 from etcdpilot.state.directory import StateFolder
@@ -23,7 +22,7 @@ async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
     found = [await proof("write to the backup store", "", write_to_store(cluster))]
     async with cluster.opened() as context:
         context.state.defer_records()  # this command does not hold the lock
-        if cluster.wanted.kind is HostKind.SSH:
+        if cluster.wanted.abilities.uses_ssh:
             names = [member.name for member in cluster.wanted.members]
             logins = (proof("log in to the host", name, log_in(context, name)) for name in names)
             found += await asyncio.gather(*logins)

@@ -17,7 +17,6 @@ from etcdpilot.features.dashboard.layout import (
     table,
 )
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.releases import NEWEST
 from etcdpilot.workflows.upgrade import has_own_directory
@@ -164,7 +163,7 @@ def upgrade_form(cluster: WatchedCluster) -> Html:
             autocomplete="off",
         ),
     ]
-    if cluster.context is not None and cluster.context.wanted.kind is HostKind.LOCAL:
+    if cluster.context is not None and cluster.context.wanted.abilities.runs_binaries_in_place:
         needed = has_own_directory(cluster.context.wanted)
         fields += [
             tag("label", "Directory that contains this etcd", for_="directory"),

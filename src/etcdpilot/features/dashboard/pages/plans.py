@@ -21,7 +21,6 @@ from etcdpilot.features.dashboard.layout import (
     when,
 )
 from etcdpilot.features.dashboard.proposals import Planner, Proposal
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress
@@ -224,10 +223,10 @@ def restore_confirmation(cluster: WatchedCluster) -> Html:
 def options_form(cluster: WatchedCluster, action: Action) -> Html:
     """What an action needs on some clusters: the new host of a member whose machine is gone, or the
     directory of a release on this machine."""
-    local = cluster.context is not None and cluster.context.wanted.kind is HostKind.LOCAL
-    if action.do == "replace" and not local:
+    abilities = cluster.context.wanted.abilities if cluster.context is not None else None
+    if action.do == "replace" and (abilities is None or abilities.needs_host):
         name, title, question = "host", "Host of the replacement", "Is the machine gone for good?"
-    elif action.do == "upgrade" and local:
+    elif action.do == "upgrade" and abilities is not None and abilities.runs_binaries_in_place:
         name, title, question = "directory", "Directory", f"Where is etcd {action.version}?"
     else:
         return Html("")

@@ -1,0 +1,112 @@
+"""What each platform can do. Code asks for the ability that it needs, never for the platform.
+
+No ability has a default, so a new platform has to answer all of them.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from etcdpilot.libs.values import dataclass
+
+
+class LockPlace(Enum):
+    """What keeps two commands from changing a cluster at the same time."""
+
+    KERNEL = "kernel"  # files of this machine; the lock ends with the process that holds it
+    HOSTS = "hosts"  # a majority of the hosts; it expires unless it is renewed
+    ETCD = "etcd"  # a key in the cluster itself
+
+
+@dataclass(frozen=True, slots=True)
+class Abilities:
+    # etcdpilot manages the members' files, services and data.
+    has_hosts: bool
+    # Members fail separately, and each has its own hardware and addresses.
+    has_separate_machines: bool
+    # etcdpilot logs in to the machines, and can reach members through them.
+    uses_ssh: bool
+    # The user names the host of a new member.
+    needs_host: bool
+    # Members share an address, so etcdpilot chooses their ports.
+    picks_ports: bool
+    # The members' files and data are in the folder of the cluster file.
+    lives_in_its_folder: bool
+    # Root owns the members' files, so that etcd cannot change them.
+    installs_as_root: bool
+    # etcdpilot copies each release of etcd to the members.
+    installs_binaries: bool
+    # Members run etcd from a directory of this machine, `paths.bin`.
+    runs_binaries_in_place: bool
+    # A member can be enabled, and then starts without etcdpilot.
+    starts_at_boot: bool
+    # Members can take backups on a schedule.
+    has_timers: bool
+    # `up` creates the cluster, and is the usual way to start it. Otherwise `apply` is.
+    is_created_by_up: bool
+    # Others may depend on the cluster, so stopping or restoring it is confirmed with its name.
+    is_confirmed_by_name: bool
+    lock: LockPlace
+    # How long a member may take to answer. The election timeout is random, and a new member
+    # publishes its client URL up to seven seconds late.
+    start_seconds: float
+    # How long a member that has failed is still waited for, because it is started again.
+    retry_seconds: float
+
+
+OF_LOCAL_PROCESSES = Abilities(
+    has_hosts=True,
+    has_separate_machines=False,
+    uses_ssh=False,
+    needs_host=False,
+    picks_ports=True,
+    lives_in_its_folder=True,
+    installs_as_root=False,
+    installs_binaries=False,
+    runs_binaries_in_place=True,
+    starts_at_boot=False,
+    has_timers=False,
+    is_created_by_up=True,
+    is_confirmed_by_name=False,
+    lock=LockPlace.KERNEL,
+    start_seconds=60.0,
+    retry_seconds=0.0,
+)
+
+OF_SYSTEMD = Abilities(
+    has_hosts=True,
+    has_separate_machines=True,
+    uses_ssh=True,
+    needs_host=True,
+    picks_ports=False,
+    lives_in_its_folder=False,
+    installs_as_root=True,
+    installs_binaries=True,
+    runs_binaries_in_place=False,
+    starts_at_boot=True,
+    has_timers=True,
+    is_created_by_up=False,
+    is_confirmed_by_name=True,
+    lock=LockPlace.HOSTS,
+    start_seconds=120.0,
+    retry_seconds=15.0,  # three starts: systemd restarts a member every five seconds
+)
+
+OF_EXTERNAL_CLUSTERS = Abilities(
+    has_hosts=False,
+    has_separate_machines=True,
+    uses_ssh=False,
+    needs_host=True,
+    picks_ports=False,
+    lives_in_its_folder=False,
+    installs_as_root=False,
+    installs_binaries=False,
+    runs_binaries_in_place=False,
+    starts_at_boot=False,
+    has_timers=False,
+    is_created_by_up=False,
+    is_confirmed_by_name=True,
+    lock=LockPlace.ETCD,
+    start_seconds=120.0,
+    retry_seconds=15.0,
+)
