@@ -27,6 +27,7 @@ from etcdpilot.model.steps import (
 )
 from etcdpilot.model.upkeep import StartTimers, StopTimers
 from etcdpilot.observing.members import ask
+from etcdpilot.observing.services import look_at_service
 from etcdpilot.rendering.schedule import script_path
 
 if TYPE_CHECKING:
@@ -43,10 +44,36 @@ async def enable_on(name: str, context: StepContext) -> None:
 
 async def start(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
     await record_local_releases(step.members, context)
-    await start_all(step.members, context)
-    async for on in answers(step.members, context):
+    async for on in start_and_wait(step.members, context):
         yield on
     await record_running(step.members, context)
+
+
+async def start_and_wait(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
+    """A start does nothing to a member that still runs. If such a member then ends, because an
+    interrupted command had already sent it the signal, it is started again."""
+    earlier = await still_running(names, context) if context.recorded.formed else ()
+    starting = names
+    while True:
+        await start_all(starting, context)
+        try:
+            async for on in answers(names, context):
+                yield on
+            return
+        except ClusterFailed:
+            left = await still_running(earlier, context)
+            starting, earlier = tuple(name for name in earlier if name not in left), left
+            if not starting:
+                raise
+
+
+async def still_running(names: tuple[str, ...], context: StepContext) -> tuple[str, ...]:
+    found = await gather_all(
+        *(look_at_service(context.wanted.machine(name), context.hosts) for name in names)
+    )
+    return tuple(
+        name for name, host in zip(names, found, strict=True) if not host.service.has_ended
+    )
 
 
 async def start_all(names: tuple[str, ...], context: StepContext) -> None:
@@ -87,8 +114,7 @@ async def start_on(name: str, context: StepContext) -> None:
 async def start_learner(step: StartLearner, context: StepContext) -> AsyncIterator[str]:
     await end_completed_downgrade(context.connection)  # an interrupted run may have added it
     await record_local_releases((step.member,), context)
-    await start_on(step.member, context)
-    async for on in answers((step.member,), context):
+    async for on in start_and_wait((step.member,), context):
         yield f"{on}{await copied_so_far(step.member, context)}"
     await record_running((step.member,), context)
 
@@ -131,8 +157,7 @@ async def move_into_service(step: MoveIntoService, context: StepContext) -> Asyn
     host = await context.hosts.host(step.member)
     await host.enable(unit(step.member, context))
     await host.end_process(step.pid)
-    await start_on(step.member, context)
-    async for on in answers((step.member,), context):
+    async for on in start_and_wait((step.member,), context):
         yield on
     await record_running((step.member,), context)
 

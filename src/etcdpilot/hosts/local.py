@@ -35,6 +35,7 @@ from etcdpilot.hosts.processes import (
     started_at,
 )
 from etcdpilot.hosts.snapshots import Listed
+from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.files import FileObservation, FileToWrite
 from etcdpilot.model.locks import HeldBy, Holder, LockState, Ours, Superseded, is_superseded
@@ -107,8 +108,10 @@ class LocalHost:
         """Nothing to do: after a restart of the machine, `up` starts local members."""
 
     async def start(self, unit: str) -> None:
-        if self._process() is not None:
-            return
+        if (process := self._process()) is not None:
+            if not is_shutting_down(process):
+                return
+            await self.stop(unit)
         refuse_sudo(self.home)
         # The shell starts the member in the background and ends, so that the member is not our
         # child.
@@ -273,7 +276,8 @@ class LocalHost:
     def _service(self, process: Process | None) -> ServiceObservation:
         fragment = str(self.script) if self.script.exists() else ""
         if process is not None:
-            return ServiceObservation(fragment, True, "active", "success", 0, ())
+            active = "deactivating" if is_shutting_down(process) else "active"
+            return ServiceObservation(fragment, True, active, "success", 0, ())
         return ServiceObservation(fragment, True, "inactive", "", 0, last_lines(self.log))
 
     def _failed(self, what: str, error: Exception) -> HostFailed:
@@ -284,6 +288,18 @@ class LocalHost:
             why=f"{why}.",
             remedy="Correct that, then run the same command again. It continues where it stopped.",
         )
+
+
+def is_shutting_down(process: Process) -> bool:
+    """etcd closes its client ports first, and then needs some seconds to end. It also looks like
+    this in the first moment of a start, in which it can be stopped without harm."""
+    flags = dict(word.partition("=")[::2] for word in process.arguments)
+    try:
+        url = MemberUrl.parse(flags.get("--listen-client-urls", "").partition(",")[0])
+        socket.create_connection((url.host, url.port), timeout=0.2).close()
+    except (OSError, ValueError) as error:
+        return isinstance(error, ConnectionRefusedError)
+    return False
 
 
 def refuse_sudo(folder: Path) -> None:

@@ -56,11 +56,21 @@ class ServiceObservation:
 
     fragment: str  # the unit file in force; empty when there is none
     enabled: bool
-    active: str  # active, activating, inactive, failed
+    active: str  # active, activating, deactivating, inactive, failed
     result: str  # success, exit-code, timeout, …
     restarts: int
     log_tail: tuple[str, ...]  # the last lines it wrote, oldest first; filled when it is not active
     drop_ins: tuple[str, ...] = ()  # further files that change the unit
+
+    @property
+    def is_stopping(self) -> bool:
+        """Its process may still exist, but serves no client any more."""
+        return self.active == "deactivating"
+
+    @property
+    def has_ended(self) -> bool:
+        """Nothing starts it again by itself."""
+        return self.active in ("inactive", "failed")
 
 
 @dataclass(frozen=True, slots=True)
