@@ -3,11 +3,14 @@ packages that it needs."""
 
 from __future__ import annotations
 
+import ast
+import functools
 import importlib
 import re
 import shutil
 import subprocess
 import sys
+import typing
 from pathlib import Path
 
 import click
@@ -16,6 +19,7 @@ from click.testing import CliRunner
 
 import etcdpilot
 from etcdpilot.cli.main import VERBS
+from etcdpilot.model.steps import Step
 from tests.extent import LONG
 
 ROOT = Path(__file__).parents[2]
@@ -178,3 +182,45 @@ def test_the_first_steps_of_a_new_cluster_do_not_wait_for_the_import_of_grpc():
     """It is imported while the members start."""
     program = "import sys, etcdpilot.applying.executor; sys.exit('grpc' in sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+@functools.cache
+def calls_in_source() -> list[tuple[str, str, ast.Call]]:
+    """Each with its file, and the name of what it calls."""
+    return [
+        (path.relative_to(PACKAGE).as_posix(), ast.unparse(node.func).rpartition(".")[2], node)
+        for path in PACKAGE.rglob("*.py")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Call)
+    ]
+
+
+def test_only_plan_of_makes_a_plan_or_decides_on_its_steps():
+    """Saved plans are only compared: their steps are read, or their secrets are left out."""
+    making, changing = set(), set()
+    for file, called, call in calls_in_source():
+        if called == "Plan" or (called == "decode" and "Plan" in map(ast.unparse, call.args)):
+            making.add(Path(file).name)
+        if called == "replace" and any(each.arg == "steps" for each in call.keywords):
+            changing.add(Path(file).name)
+    assert making == {"general_checks.py", "saved_plans.py"}
+    assert changing == {"saved_plans.py", "first_release.py"}
+
+
+def test_kinds_of_steps_are_grouped_only_by_their_traits():
+    """A list of classes would not be completed when a step is added."""
+    kinds = {kind.__name__ for kind in typing.get_args(Step)}
+    for path in PACKAGE.rglob("*.py"):
+        if path.name.endswith("steps.py") or "Upkeep = " in path.read_text():
+            continue  # they define the closed set
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.Assign):
+                group = node.value
+            elif isinstance(node, ast.Call) and ast.unparse(node.func) == "isinstance":
+                group = node.args[1]
+            else:
+                continue
+            if isinstance(group, ast.Tuple | ast.BinOp):
+                named = set(re.split(r"[(), |]+", ast.unparse(group)))
+                listed = named & kinds if named - {""} <= kinds else ()
+                assert len(listed) < 2, f"{path}:{node.lineno}"

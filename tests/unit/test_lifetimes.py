@@ -139,7 +139,7 @@ MUTANT: tuple[str, Callable[..., object]] = (
     lambda changes, observed: ({}, changes),
 )
 WITHOUT_EXPIRY_CHECK: tuple[str, Callable[..., object]] = (
-    "etcdpilot.planning.expiry_refusals",
+    "etcdpilot.planning.lifetimes.ending_certificates",
     lambda *_: (),
 )
 

@@ -28,7 +28,15 @@ from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, Upke
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.notices import NotifySpec
 from etcdpilot.model.plans import Plan, Refusal
-from etcdpilot.model.steps import MoveData, Step, WriteFiles
+from etcdpilot.model.release_steps import EnableDowngrade
+from etcdpilot.model.steps import (
+    DisableService,
+    InstallBinaries,
+    MoveData,
+    MoveDataAside,
+    Step,
+    WriteFiles,
+)
 from etcdpilot.model.upkeep_policy import (
     Action,
     AutomaticChange,
@@ -458,6 +466,10 @@ async def test_a_member_is_not_replaced_while_distant_members_may_still_reach_it
     [
         EnableAuthentication(()),
         MoveData("etcd-0", "/var/lib/etcd", "/srv/etcd", because="the file names it"),
+        DisableService("etcd-2", because="it belongs to the cluster from before the restore"),
+        MoveDataAside("etcd-2", "/var/lib/etcd", because="it is from before the restore"),
+        InstallBinaries(("etcd-0",), "3.6.5"),
+        EnableDowngrade("3.5.30"),
     ],
 )
 def test_an_automatic_replacement_does_not_apply_other_changes_of_the_file(step: Step) -> None:

@@ -58,7 +58,7 @@ def test_the_old_machine_of_a_replaced_member_may_be_gone() -> None:
     old = member(1, name=retired("etcd-1"), host="10.0.0.99")
     inputs = planning_input(replace(cluster(), former=(old,)), observation(), MEMORY)
     unseen = replace(inputs.observed, hosts=((old.name, Unknown("It does not answer.")),))
-    assert list(unseen_warnings(frozenset(), replace(inputs, observed=unseen))) == [
+    assert list(unseen_warnings(replace(inputs, observed=unseen))) == [
         "The old host of etcd-1 (10.0.0.99) cannot be reached. That is expected if the machine is gone."
     ]
 

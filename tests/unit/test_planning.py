@@ -31,6 +31,7 @@ from etcdpilot.model.steps import (
 from etcdpilot.model.unreachable import NO_LEADER, SILENT
 from etcdpilot.planning import plan as planned
 from etcdpilot.planning import proof, restart_plan, unfinished
+from etcdpilot.planning.general_checks import plan_of
 from etcdpilot.planning.membership import (
     client_warnings,
     loopback_refusals,
@@ -339,8 +340,8 @@ def test_a_change_is_incomplete_while_a_stopped_member_is_on_an_unreachable_host
 
 def test_a_step_that_would_lose_quorum_is_refused_with_its_number():
     two_of_three = Membership.of(a=MemberState.VOTING, b=MemberState.VOTING, c=MemberState.DOWN)
-    steps = tuple(proof.planned_steps((RestartMember("a", "it was requested"),), two_of_three))
-    (refusal,) = proof.refusals(steps)
+    (step,) = proof.planned_steps((RestartMember("a", "it was requested"),), two_of_three)
+    refusal = proof.broken_promise(step)
     assert refusal.invariant == "I2" and "would lose its quorum" in refusal.what
     assert "1 of 3 voters answer, 2 are needed" in refusal.why
 
@@ -425,8 +426,8 @@ def test_the_only_voter_cannot_be_removed_or_replaced() -> None:
     (refusal,) = only_voter_refusals(inputs)
     assert "only voter" in refusal.what and "member add NAME" in refusal.remedy
     assert not list(same_host_refusals(inputs))
-    removal = proof.plan_of(inputs, [RemoveMember(retired("a"), "1", because="x")])
-    (refusal,) = proof.refusals(removal.steps)
+    removal = plan_of(inputs, [RemoveMember(retired("a"), "1", because="x")])
+    (refusal,) = removal.refusals
     assert "last voter" in refusal.what and "member add NAME" in refusal.remedy
 
 

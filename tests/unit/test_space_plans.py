@@ -20,7 +20,8 @@ from etcdpilot.model.observation import EtcdObservation, Observation
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import RestartMember, SaveSnapshot
 from etcdpilot.model.upkeep import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
-from etcdpilot.planning.space import MIB, Worth, defrag_plan, full_disk_refusals, nospace_plan
+from etcdpilot.planning.proof import full_disk_refusals
+from etcdpilot.planning.space import MIB, Worth, defrag_plan, nospace_plan
 from tests.unit.clusters import cluster, member, planning_input
 from tests.unit.test_plan_warnings import GOOD, MEMORY, host
 
@@ -228,7 +229,7 @@ def test_a_member_whose_disk_is_full_is_not_restarted(free: int) -> None:
         RestartMember("etcd-0", "it was requested"),
         RestartMember("etcd-1", "it was requested"),
     )
-    (refusal,) = full_disk_refusals(steps, found)
+    (refusal,) = full_disk_refusals(planning_input(cluster(), found, MEMORY), steps)
     assert "The disk of etcd-0 is full" in refusal.what
 
 

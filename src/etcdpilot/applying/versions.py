@@ -16,17 +16,15 @@ from etcdpilot.hosts.interface import Binaries
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.member_steps import StartLearner
 from etcdpilot.model.plans import Plan, Refusal
-from etcdpilot.model.steps import InstallBinaries, RestartMember, StartMembers
+from etcdpilot.model.step_facts import Trait
+from etcdpilot.model.steps import InstallBinaries
 from etcdpilot.model.versions import Version
 from etcdpilot.observing.files import question_for, version_of
 from etcdpilot.releases.binaries import is_here, provide, provide_now, require_release
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-
-STARTING = (StartMembers, StartLearner, RestartMember)
 
 
 async def install(step: InstallBinaries, context: StepContext) -> None:
@@ -65,7 +63,7 @@ def source_refusals(wanted: ClusterSpec, agreed: Plan) -> Iterator[Refusal]:
         return
     try:
         if wanted.kind is HostKind.LOCAL:
-            if any(isinstance(each.step, STARTING) for each in agreed.steps):
+            if any(Trait.STARTS in each.step.traits for each in agreed.steps):
                 require_release(Path(wanted.members[0].paths.bin), wanted.version)
         elif receivers(wanted, agreed) and is_here(wanted.source):
             provide_now(wanted.source, wanted.version, "")

@@ -7,7 +7,7 @@ from typing import assert_never
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.rotation import RotationPhase
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.step_facts import KeepsMembership, Trait
+from etcdpilot.model.step_facts import HasReason, KeepsMembership, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,31 +26,35 @@ class CreateAuthorities(KeepsMembership):
         return bool(self.names)
 
     def __str__(self) -> str:
+        issues = self.names and self.how != "seal"
+        return (
+            f"{self.title} and issue etcdpilot's own client certificate" if issues else self.title
+        )
+
+    @property
+    def title(self) -> str:
         if not self.names:
             return "copy etcdpilot's own client certificate to the state directory"
         if self.how == "seal":
             return f"encrypt the keys of {listed(self.names)} with the passphrase"
         authorities = "authority" if len(self.names) == 1 else "authorities"
-        return f"{self.how} the certificate {authorities} {listed(self.names)} and issue etcdpilot's own client certificate"
-
-    @property
-    def title(self) -> str:
-        return str(self).partition(" and issue etcdpilot's")[0]
+        return f"{self.how} the certificate {authorities} {listed(self.names)}"
 
 
 @dataclass(frozen=True, slots=True)
-class IssueOperatorCertificate(KeepsMembership):
+class IssueOperatorCertificate(KeepsMembership, HasReason):
     """The client certificate of etcdpilot itself, and the CAs that it trusts. Changes only this
     machine."""
 
     because: str
 
-    traits = Trait.NONE
+    traits = Trait.PART_OF_RENEWAL
     signs = True
     hosts = ()
 
-    def __str__(self) -> str:
-        return f"issue etcdpilot's own client certificate, because {self.because}"
+    @property
+    def action(self) -> str:
+        return "issue etcdpilot's own client certificate"
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,11 +7,11 @@ from __future__ import annotations
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.files import FileSpec, LeafCertificate
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.step_facts import KeepsMembership, Trait
+from etcdpilot.model.step_facts import HasReason, KeepsMembership, Trait
 
 
 @dataclass(frozen=True, slots=True)
-class UpdateConsumer(KeepsMembership):
+class UpdateConsumer(KeepsMembership, HasReason):
     """Write files of one program on one host, let it read them, and wait until it works.
 
     `urls` and `paths` (CA, certificate, key) are for its settings file. They are written when the
@@ -26,16 +26,17 @@ class UpdateConsumer(KeepsMembership):
     reloads: bool
     because: str
 
-    traits = Trait.HARMLESS
+    traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL
     hosts = ()
 
     @property
     def signs(self) -> bool:
         return any(isinstance(file.content, LeafCertificate) for file in self.files)
 
-    def __str__(self) -> str:
+    @property
+    def action(self) -> str:
         doing = "update" if self.reloads else "write the certificate of"
-        return f"{doing} {self.consumer}, because {self.because}"
+        return f"{doing} {self.consumer}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,19 +56,19 @@ class RenewClients(KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
-class PauseFailover(KeepsMembership):
+class PauseFailover(KeepsMembership, HasReason):
     """Patroni keeps its primary, whatever happens to etcd. `programs`: names of consumers."""
 
     programs: tuple[str, ...]
 
-    traits = Trait.HARMLESS
+    because = "members of etcd stop"
+    traits = Trait.HARMLESS | Trait.SWITCHES_FAILOVER | Trait.PART_OF_ROTATION
     signs = False
     hosts = ()
 
-    def __str__(self) -> str:
-        return (
-            f"pause the automatic failover of {listed(self.programs)}, because members of etcd stop"
-        )
+    @property
+    def action(self) -> str:
+        return f"pause the automatic failover of {listed(self.programs)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,13 @@ class ResumeFailover(KeepsMembership):
 
     programs: tuple[str, ...]
 
-    traits = Trait.HARMLESS | Trait.AFTER_FAILURE
+    traits = (
+        Trait.HARMLESS
+        | Trait.AFTER_FAILURE
+        | Trait.SWITCHES_FAILOVER
+        | Trait.HOUSEKEEPING
+        | Trait.PART_OF_RENEWAL
+    )
     signs = False
     hosts = ()
 

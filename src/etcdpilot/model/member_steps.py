@@ -6,7 +6,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.cluster import retired
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.step_facts import KeepsMembership, OfMember, StepFacts, Trait
+from etcdpilot.model.step_facts import HasReason, KeepsMembership, OfMember, StepFacts, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,7 +16,7 @@ class MoveLeader(KeepsMembership):
     leader: str
     to: str
 
-    traits = Trait.HARMLESS
+    traits = Trait.HARMLESS | Trait.ONLY_REQUESTS | Trait.PART_OF_ROTATION
     signs = False
     hosts = ()
 
@@ -67,7 +67,7 @@ class StartLearner(OfMember):
 
     member: str
 
-    traits = Trait.NONE
+    traits = Trait.STARTS
     signs = False
 
     def after(self, before: Membership) -> Membership:
@@ -93,24 +93,25 @@ class PromoteLearner(StepFacts):
 
 
 @dataclass(frozen=True, slots=True)
-class RemoveMember(StepFacts):
+class RemoveMember(HasReason):
     member: str
     member_id: str  # hex
     because: str
 
     # Possible during an alarm: a dead or damaged member may prevent its repair.
-    traits = Trait.NEEDS_MAJORITY | Trait.MEETS_PEERS_AGAIN
+    traits = Trait.NEEDS_MAJORITY | Trait.MEETS_PEERS_AGAIN | Trait.INTERRUPTS_CLIENTS
     signs = False
     hosts = ()
 
     def after(self, before: Membership) -> Membership:
         return before.with_state(self.member, MemberState.ABSENT)
 
-    def __str__(self) -> str:
+    @property
+    def action(self) -> str:
         name = self.member
         if name.endswith(retired("")):  # its successor has the same name
             name = f"the old {name.removesuffix(retired(''))}"
-        return f"remove {name} ({self.member_id}), because {self.because}"
+        return f"remove {name} ({self.member_id})"
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.step_facts import KeepsMembership, Trait
+from etcdpilot.model.step_facts import HasReason, KeepsMembership, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,18 +21,20 @@ class CancelDowngrade(KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
-class SaveRaftSnapshots(KeepsMembership):
+class SaveRaftSnapshots(KeepsMembership, HasReason):
     """etcd 3.7 cannot read some log entries of 3.5. A member that starts reads only those after its
     newest raft snapshot."""
 
     members: tuple[str, ...]
 
+    because = "etcd 3.7 cannot read the log of 3.5"
     traits = Trait.HARMLESS
     signs = False
     hosts = ()
 
-    def __str__(self) -> str:
-        return f"let {', '.join(self.members)} save a raft snapshot, because etcd 3.7 cannot read the log of 3.5"
+    @property
+    def action(self) -> str:
+        return f"let {', '.join(self.members)} save a raft snapshot"
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.step_facts import KeepsMembership, OfMembers, StepFacts, Trait
+from etcdpilot.model.step_facts import HasReason, KeepsMembership, OfMembers, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class PrepareData(OfMembers, KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
-class SwitchToRestoredCluster(StepFacts):
+class SwitchToRestoredCluster(HasReason):
     """Stop all members together, and switch to the new identity of the cluster."""
 
     stopping: tuple[str, ...]
@@ -35,7 +35,7 @@ class SwitchToRestoredCluster(StepFacts):
     cluster_id: str  # hex
     because: str
 
-    traits = Trait.MAY_COST_QUORUM | Trait.NEEDS_NO_MEMBERS
+    traits = Trait.MAY_COST_QUORUM | Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
     signs = False
 
     @property
@@ -45,10 +45,11 @@ class SwitchToRestoredCluster(StepFacts):
     def after(self, before: Membership) -> Membership:
         return Membership.from_states(dict.fromkeys(self.members, MemberState.DOWN))
 
-    def __str__(self) -> str:
+    @property
+    def action(self) -> str:
         together = " together" if len(self.stopping) > 1 else ""
         ends = f"stop {listed(self.stopping)}{together} and " if self.stopping else ""
-        return f"{ends}switch to the restored cluster {self.cluster_id}, because {self.because}"
+        return f"{ends}switch to the restored cluster {self.cluster_id}"
 
     @property
     def title(self) -> str:

@@ -21,11 +21,21 @@ class Trait(Flag):
     PAUSES_MEMBER = auto()  # the member does not answer meanwhile
     MEETS_PEERS_AGAIN = auto()  # members have to accept each other's certificates again
     MAY_COST_QUORUM = auto()  # that is its purpose: it is asked for by name
-    NEEDS_NO_MEMBERS = (
-        auto()
-    )  # for another cluster, or at the end of this one: it does not matter how many answer
+    NEEDS_NO_MEMBERS = auto()  # for another cluster, or at the end of this one
     AFTER_FAILURE = auto()  # undoes an earlier step, so it is also needed if another one fails
     HARMLESS = auto()  # keeps the cluster running as agreed, so the user is not asked again for it
+    ONLY_REQUESTS = auto()  # it asks the members that answer, and needs no access to their hosts
+    INSTALLS = auto()  # puts files or binaries on the hosts of members
+    STARTS = auto()  # a new etcd process runs afterwards
+    RESTARTS = auto()  # a running member ends, and must come back with its data
+    INTERRUPTS_CLIENTS = auto()  # they must connect or log in again, although no member pauses
+    TAKES_ACCESS = auto()  # somebody may read less afterwards
+    ENDS_CLUSTER = auto()  # its keys are not served any more afterwards
+    SWITCHES_FAILOVER = auto()  # added to a plan according to its other steps
+    ONCE_IS_ENOUGH = auto()  # an equal step later in the plan is left out
+    HOUSEKEEPING = auto()  # only finishes what was interrupted, so `up` does it too
+    PART_OF_RENEWAL = auto()  # may be due when only certificates expire
+    PART_OF_ROTATION = auto()  # may be the rest of an interrupted phase of a CA rotation
 
 
 class StepFacts(ABC):
@@ -54,11 +64,11 @@ class StepFacts(ABC):
     @property
     def title(self) -> str:
         """A short name for plans and progress: the sentence without its reason."""
-        return str(self).partition(", because ")[0]
+        return str(self)
 
     @property
     def reason(self) -> str:
-        return str(self).partition(", because ")[2]
+        return ""
 
     def during(self, before: Membership) -> Membership:
         """The worst membership while it is under way."""
@@ -67,6 +77,28 @@ class StepFacts(ABC):
             if Trait.PAUSES_MEMBER in self.traits
             else self.after(before)
         )
+
+
+class HasReason(StepFacts):
+    """Its sentence says what it does, and why."""
+
+    __slots__ = ()
+    because: str
+
+    @property
+    @abstractmethod
+    def action(self) -> str: ...
+
+    def __str__(self) -> str:
+        return f"{self.action}, because {self.because}"
+
+    @property
+    def title(self) -> str:
+        return self.action
+
+    @property
+    def reason(self) -> str:
+        return self.because
 
 
 class KeepsMembership(StepFacts):

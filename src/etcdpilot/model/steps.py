@@ -46,6 +46,7 @@ from etcdpilot.model.restore_steps import (
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.step_facts import (
     HAS_FORMED,
+    HasReason,
     KeepsMembership,
     OfMember,
     OfMembers,
@@ -61,7 +62,7 @@ class InstallBinaries(OfMembers, KeepsMembership):
     members: tuple[str, ...]
     version: str
 
-    traits = Trait.NONE
+    traits = Trait.INSTALLS | Trait.ONCE_IS_ENOUGH
     signs = False
 
     def __str__(self) -> str:
@@ -69,14 +70,14 @@ class InstallBinaries(OfMembers, KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
-class WriteFiles(KeepsMembership):
+class WriteFiles(KeepsMembership, HasReason):
     """Replaces files of one or several members. Each is written under another name and then
     renamed. Starts and stops nothing."""
 
     files: tuple[tuple[str, tuple[FileSpec, ...]], ...]  # member, its files
     because: str
 
-    traits = Trait.HARMLESS
+    traits = Trait.HARMLESS | Trait.INSTALLS | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
 
     @property
     def signs(self) -> bool:
@@ -92,11 +93,12 @@ class WriteFiles(KeepsMembership):
     def members(self) -> tuple[str, ...]:
         return tuple(member for member, _ in self.files)
 
-    def __str__(self) -> str:
+    @property
+    def action(self) -> str:
         names = tuple(
             dict.fromkeys(file.path.rsplit("/", 1)[-1] for _, files in self.files for file in files)
         )
-        return f"write {listed(names)} on {listed(self.members)}, because {self.because}"
+        return f"write {listed(names)} on {listed(self.members)}"
 
     @property
     def title(self) -> str:
@@ -112,7 +114,7 @@ class WriteFiles(KeepsMembership):
 class EnableServices(OfMembers, KeepsMembership):
     members: tuple[str, ...]
 
-    traits = Trait.HARMLESS
+    traits = Trait.HARMLESS | Trait.ONCE_IS_ENOUGH | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
     signs = False
 
     def __str__(self) -> str:
@@ -125,7 +127,7 @@ class StartMembers(OfMembers):
 
     members: tuple[str, ...]
 
-    traits = Trait.HARMLESS
+    traits = Trait.HARMLESS | Trait.STARTS | Trait.PART_OF_ROTATION
     signs = False
 
     def after(self, before: Membership) -> Membership:
@@ -142,34 +144,44 @@ class StartMembers(OfMembers):
 
 
 @dataclass(frozen=True, slots=True)
-class RestartMember(OfMember, KeepsMembership):
+class RestartMember(OfMember, KeepsMembership, HasReason):
     member: str
     because: str
 
-    traits = Trait.BLOCKED_BY_ALARM | Trait.PAUSES_MEMBER | Trait.MEETS_PEERS_AGAIN | Trait.HARMLESS
+    traits = (
+        Trait.BLOCKED_BY_ALARM
+        | Trait.PAUSES_MEMBER
+        | Trait.MEETS_PEERS_AGAIN
+        | Trait.HARMLESS
+        | Trait.STARTS
+        | Trait.RESTARTS
+        | Trait.PART_OF_ROTATION
+    )
     signs = False
 
-    def __str__(self) -> str:
-        return f"restart {self.member}, because {self.because}"
+    @property
+    def action(self) -> str:
+        return f"restart {self.member}"
 
 
 @dataclass(frozen=True, slots=True)
-class StopMembers(OfMembers):
+class StopMembers(OfMembers, HasReason):
     members: tuple[str, ...]
     because: str
 
-    traits = Trait.MAY_COST_QUORUM
+    traits = Trait.MAY_COST_QUORUM | Trait.PART_OF_ROTATION
     signs = False
 
     def after(self, before: Membership) -> Membership:
         return stopped(self.members, before)
 
-    def __str__(self) -> str:
-        return f"stop {listed(self.members)}, because {self.because}"
+    @property
+    def action(self) -> str:
+        return f"stop {listed(self.members)}"
 
 
 @dataclass(frozen=True, slots=True)
-class DisableService(OfMember):
+class DisableService(OfMember, HasReason):
     member: str
     because: str
 
@@ -179,12 +191,13 @@ class DisableService(OfMember):
     def after(self, before: Membership) -> Membership:
         return stopped((self.member,), before)
 
-    def __str__(self) -> str:
-        return f"stop and disable {self.member}, because {self.because}"
+    @property
+    def action(self) -> str:
+        return f"stop and disable {self.member}"
 
 
 @dataclass(frozen=True, slots=True)
-class StopAndDisable(OfMembers):
+class StopAndDisable(OfMembers, HasReason):
     """All at once. They stay stopped after a reboot. Timers that take backups there stop, too."""
 
     members: tuple[str, ...]
@@ -196,8 +209,9 @@ class StopAndDisable(OfMembers):
     def after(self, before: Membership) -> Membership:
         return stopped(self.members, before)
 
-    def __str__(self) -> str:
-        return f"stop and disable {listed(self.members)}, because {self.because}"
+    @property
+    def action(self) -> str:
+        return f"stop and disable {listed(self.members)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +221,7 @@ class RenameData(KeepsMembership):
     data: tuple[tuple[str, str], ...]
     suffix: str
 
-    traits = Trait.NEEDS_NO_MEMBERS
+    traits = Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
     signs = False
 
     @property
@@ -249,7 +263,7 @@ class FreeHosts(KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
-class MoveDataAside(OfMember, KeepsMembership):
+class MoveDataAside(OfMember, KeepsMembership, HasReason):
     """Renames the data directory, with the time in its new name. Data is never deleted."""
 
     member: str
@@ -259,8 +273,9 @@ class MoveDataAside(OfMember, KeepsMembership):
     traits = Trait.NONE
     signs = False
 
-    def __str__(self) -> str:
-        return f"rename the data of {self.member} in {self.path}, because {self.because}"
+    @property
+    def action(self) -> str:
+        return f"rename the data of {self.member} in {self.path}"
 
     @property
     def title(self) -> str:
@@ -268,7 +283,7 @@ class MoveDataAside(OfMember, KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
-class MoveData(OfMember):
+class MoveData(OfMember, HasReason):
     """Stops the member and moves its data to another path on its host. A later step starts it."""
 
     member: str
@@ -282,12 +297,13 @@ class MoveData(OfMember):
     def after(self, before: Membership) -> Membership:
         return stopped((self.member,), before)
 
-    def __str__(self) -> str:
-        return f"stop {self.member} and move its data from {self.before} to {self.path}, because {self.because}"
+    @property
+    def action(self) -> str:
+        return f"stop {self.member} and move its data from {self.before} to {self.path}"
 
 
 @dataclass(frozen=True, slots=True)
-class SaveSnapshot(KeepsMembership):
+class SaveSnapshot(KeepsMembership, HasReason):
     """Saves a verified snapshot in the state directory, before a step that cannot be undone."""
 
     because: str
@@ -296,8 +312,9 @@ class SaveSnapshot(KeepsMembership):
     signs = False
     hosts = ()
 
-    def __str__(self) -> str:
-        return f"save a snapshot, because {self.because}"
+    @property
+    def action(self) -> str:
+        return "save a snapshot"
 
 
 Step = (

@@ -6,36 +6,38 @@ from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.step_facts import KeepsMembership, OfMember, OfMembers, Trait
+from etcdpilot.model.step_facts import HasReason, KeepsMembership, OfMember, OfMembers, Trait
 
 
 @dataclass(frozen=True, slots=True)
-class CompactHistory(KeepsMembership):
+class CompactHistory(KeepsMembership, HasReason):
     """Cannot be undone: what keys held before that revision can be read from a backup alone."""
 
     revision: int
     because: str
 
-    traits = Trait.NONE
+    traits = Trait.ONLY_REQUESTS
     signs = False
     hosts = ()
 
-    def __str__(self) -> str:
-        return f"compact the history before revision {self.revision}, because {self.because}"
+    @property
+    def action(self) -> str:
+        return f"compact the history before revision {self.revision}"
 
 
 @dataclass(frozen=True, slots=True)
-class DefragmentMember(OfMember, KeepsMembership):
+class DefragmentMember(OfMember, KeepsMembership, HasReason):
     """The member answers nothing meanwhile."""
 
     member: str
     because: str
 
-    traits = Trait.PAUSES_MEMBER | Trait.HARMLESS
+    traits = Trait.PAUSES_MEMBER | Trait.HARMLESS | Trait.ONLY_REQUESTS
     signs = False
 
-    def __str__(self) -> str:
-        return f"defragment {self.member}, because {self.because}"
+    @property
+    def action(self) -> str:
+        return f"defragment {self.member}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +47,7 @@ class DisarmNoSpace(KeepsMembership):
 
     members: tuple[str, ...]  # names; of members that are gone, the ID
 
-    traits = Trait.NONE
+    traits = Trait.ONLY_REQUESTS
     signs = False
     hosts = ()
 
@@ -57,7 +59,7 @@ class DisarmNoSpace(KeepsMembership):
 class ProveWrite(KeepsMembership):
     """Verifies that all members answer reads, that a write works, and that no alarm is raised."""
 
-    traits = Trait.HARMLESS
+    traits = Trait.HARMLESS | Trait.ONLY_REQUESTS
     signs = False
     hosts = ()
 
@@ -72,7 +74,7 @@ class StartTimers(OfMembers, KeepsMembership):
     members: tuple[str, ...]
     timer: str
 
-    traits = Trait.HARMLESS
+    traits = Trait.HARMLESS | Trait.HOUSEKEEPING
     signs = False
 
     def __str__(self) -> str:

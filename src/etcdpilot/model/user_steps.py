@@ -21,9 +21,12 @@ class SaveRole(KeepsMembership):
     revokes: tuple[Grant, ...]
     ends: tuple[str, ...]
 
-    traits = Trait.NEEDS_MAJORITY
     signs = False
     hosts = ()
+
+    @property
+    def traits(self) -> Trait:
+        return Trait.NEEDS_MAJORITY | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
 
     def __str__(self) -> str:
         parts = []
@@ -46,9 +49,12 @@ class SaveUser(KeepsMembership):
     grants: tuple[str, ...]
     revokes: tuple[str, ...]
 
-    traits = Trait.NEEDS_MAJORITY
     signs = False
     hosts = ()
+
+    @property
+    def traits(self) -> Trait:
+        return Trait.NEEDS_MAJORITY | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
 
     def __str__(self) -> str:
         parts = []
@@ -77,7 +83,7 @@ class RemoveUser(KeepsMembership):
     user: str
     ends: tuple[str, ...]
 
-    traits = Trait.NEEDS_MAJORITY
+    traits = Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS
     signs = False
     hosts = ()
 
@@ -93,7 +99,7 @@ class RemoveRole(KeepsMembership):
     role: str
     ends: tuple[str, ...]
 
-    traits = Trait.NEEDS_MAJORITY
+    traits = Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS
     signs = False
     hosts = ()
 
@@ -109,7 +115,7 @@ class EnableAuthentication(KeepsMembership):
 
     programs: tuple[str, ...]  # titles of consumers
 
-    traits = Trait.NEEDS_MAJORITY
+    traits = Trait.NEEDS_MAJORITY | Trait.INTERRUPTS_CLIENTS | Trait.TAKES_ACCESS
     signs = False
     hosts = ()
 

@@ -1,7 +1,7 @@
 """Compares the desired and the observed state, and decides on an ordered list of steps, or refuses.
 
-Start reading at `plan`. `members.py` has the order of membership changes, and `proof.py` checks
-that no step costs the quorum.
+Start reading at `plan`. `members.py` has the order of membership changes, and
+`general_checks.py` has the checks that every plan passes.
 """
 
 from __future__ import annotations
@@ -11,23 +11,16 @@ from dataclasses import replace
 
 from etcdpilot.model.cluster import ClusterSpec, HostKind, retired
 from etcdpilot.model.files import Files
-from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_steps import MoveLeader, RemoveMember
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import Observation
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.sentences import listed
+from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import (
-    EnableServices,
-    InstallBinaries,
-    RestartMember,
     Step,
     StopAndDisable,
     StopMembers,
-    WriteFiles,
 )
-from etcdpilot.model.unreachable import NO_LEADER
-from etcdpilot.planning import proof
 from etcdpilot.planning.adopted import is_as_found, not_taken_over, started_by_hand
 from etcdpilot.planning.building import build, hardware_warnings, room_refusals
 from etcdpilot.planning.certificates import open_peer_refusals, unaccepted_peer_refusals
@@ -38,6 +31,7 @@ from etcdpilot.planning.destroying import is_started, not_reached
 from etcdpilot.planning.differences import file_changes
 from etcdpilot.planning.encryption import tls_migration_refusals, tls_migration_warnings
 from etcdpilot.planning.files import all_changes, environment_refusals
+from etcdpilot.planning.general_checks import NO_HOST_CHANGES, OptOuts, plan_of
 from etcdpilot.planning.given import (
     given_refusals,
     given_warnings,
@@ -47,8 +41,6 @@ from etcdpilot.planning.given import (
 from etcdpilot.planning.last_runs import missing_release_refusals, running_releases
 from etcdpilot.planning.lifetimes import (
     authority_warnings,
-    expiry_refusals,
-    late_clock_refusals,
     late_clock_warnings,
     rotation_warnings,
     untrusted_refusals,
@@ -63,13 +55,11 @@ from etcdpilot.planning.membership import (
     unreachable_joiner_refusals,
 )
 from etcdpilot.planning.ownership import (
-    ownership_refusals,
     renamed_service,
     runs_for_another,
     unreachable_refusals,
     unseen_warnings,
 )
-from etcdpilot.planning.proof import plan_of
 from etcdpilot.planning.returned import (
     once_set_aside,
     returned_refusals,
@@ -80,7 +70,6 @@ from etcdpilot.planning.returned import (
 from etcdpilot.planning.schedule import with_member_schedules
 from etcdpilot.planning.services import restarts_alone
 from etcdpilot.planning.sources import source_refusals, source_warnings
-from etcdpilot.planning.space import full_disk_refusals
 from etcdpilot.planning.starting import (
     STARTS_FIRST,
     at_old_addresses,
@@ -99,10 +88,8 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
     `waived`: names of checks to skip, REDUCED_REDUNDANCY and ABSENT.
     """
     wanted, observed, formed = inputs.wanted, inputs.observed, inputs.has_formed
-    if not_ours := tuple(ownership_refusals(inputs)):
-        # The answers may come from that other etcd, so further checks would be about another
-        # cluster.
-        return plan_of(inputs, refusals=not_ours)
+    if (not_ours := plan_of(inputs)).refusals:
+        return not_ours
     refusals = [
         *returned_refusals(inputs),
         *membership_refusals(inputs, waived),
@@ -121,7 +108,7 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
         refusals += source_refusals(inputs)
         refusals += room_refusals(wanted, observed)
     if refusals:
-        return plan_of(inputs, refusals=with_way_to_stop_returned(refusals, inputs))
+        return with_way_to_stop_returned(plan_of(inputs, refusals=refusals), inputs)
     if formed and would_not_meet(inputs):
         starting = start_plan(at_old_addresses(inputs))
         if starting.steps:
@@ -132,37 +119,44 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
     # Before authentication is enabled, after which other certificates take the backups.
     steps = with_member_schedules(inputs, steps)
     steps = with_users(inputs, with_consumers(inputs, steps))
-    needed = wanted.names
-    if formed and observed.reachable:
-        needed = frozenset(name for step in steps for name in step.hosts)
-    if unseen := tuple(unreachable_refusals(needed, observed)):
-        # The state of such a host is unknown, so steps for it would be guesses.
+    needs_all_hosts = not formed or not observed.reachable
+    if needs_all_hosts and (unseen := tuple(unreachable_refusals(wanted.names, observed))):
         return plan_of(inputs, refusals=unseen)
-    if formed and not steps and ABSENT not in waived:
-        refusals += unreachable_joiner_refusals(inputs)
-    refusals += step_refusals(inputs, steps)
-    refusals += user_refusals(inputs, steps)
+    found = plan_of(inputs, steps, last_refusals(inputs, steps, waived), warnings(inputs, steps))
+    if found.steps:
+        found = replace(
+            found,
+            changes=(*file_changes(inputs, steps), *consumer_changes(steps, inputs)),
+            new_client_urls=changes_client_urls(inputs, steps),
+        )
+    return with_way_to_stop_returned(found, inputs)
 
-    warnings = [*returned_warnings(inputs), *unseen_warnings(needed, inputs)]
+
+def last_refusals(
+    inputs: PlanningInput, steps: tuple[Step, ...], waived: frozenset[str]
+) -> Iterator[Refusal]:
+    if inputs.has_formed and not steps and ABSENT not in waived:
+        yield from unreachable_joiner_refusals(inputs)
+    yield from user_refusals(inputs, steps)
+
+
+def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[str]:
+    wanted, observed, formed = inputs.wanted, inputs.observed, inputs.has_formed
+    yield from returned_warnings(inputs)
+    yield from unseen_warnings(inputs)
     if formed:
-        warnings += lost_warnings(inputs)
-    warnings += given_warnings(wanted, inputs.recorded)
-    warnings += leaked_key_warnings(inputs)
-    warnings += source_warnings(inputs, formed=formed)
-    warnings += late_clock_warnings(observed)
-    warnings += authority_warnings(inputs.recorded, inputs.now)
-    warnings += rotation_warnings(inputs.recorded)
-    warnings += removal_warnings(inputs, steps)
-    warnings += client_warnings(inputs, steps)
-    warnings += consumer_warnings(inputs)
-    warnings += user_warnings(inputs, steps)
-    warnings += tls_migration_warnings(inputs) if formed else hardware_warnings(wanted, observed)
-    changes = (*file_changes(inputs, steps), *consumer_changes(steps, inputs))
-    return replace(
-        plan_of(inputs, steps, with_way_to_stop_returned(refusals, inputs), warnings),
-        changes=changes,
-        new_client_urls=changes_client_urls(inputs, steps),
-    )
+        yield from lost_warnings(inputs)
+    yield from given_warnings(wanted, inputs.recorded)
+    yield from leaked_key_warnings(inputs)
+    yield from source_warnings(inputs, formed=formed)
+    yield from late_clock_warnings(observed)
+    yield from authority_warnings(inputs.recorded, inputs.now)
+    yield from rotation_warnings(inputs.recorded)
+    yield from removal_warnings(inputs, steps)
+    yield from client_warnings(inputs, steps)
+    yield from consumer_warnings(inputs)
+    yield from user_warnings(inputs, steps)
+    yield from tls_migration_warnings(inputs) if formed else hardware_warnings(wanted, observed)
 
 
 def without_repetition(steps: Iterable[Step]) -> Iterator[Step]:
@@ -171,59 +165,9 @@ def without_repetition(steps: Iterable[Step]) -> Iterator[Step]:
     for step in steps:
         if step in done:
             continue
-        if isinstance(step, InstallBinaries | EnableServices):
+        if Trait.ONCE_IS_ENOUGH in step.traits:
             done.append(step)
         yield step
-
-
-def step_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """The checks before any running member is changed or restarted."""
-    yield from static_pod_refusals(inputs, steps)
-    yield from stopped_majority_refusals(inputs, steps)
-    yield from proof.alarm_refusals(steps, inputs.observed.etcd)
-    yield from expiry_refusals(inputs, steps)
-    yield from late_clock_refusals(inputs, steps)
-    yield from full_disk_refusals(steps, inputs.observed)
-    yield from proof.refusals(proof.planned_steps(steps, inputs.observed.membership))
-
-
-def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """The kubelet starts such members, and would undo every change. They can only leave."""
-    pods = {each.name for each in inputs.wanted.members if each.is_static_pod}
-    for step in steps:
-        changed = pods & set(step.hosts)
-        if changed and isinstance(step, WriteFiles | InstallBinaries | RestartMember):
-            yield Refusal(
-                f"{listed(tuple(sorted(changed)))} cannot be changed by etcdpilot.",
-                "The kubelet starts this member as a static pod.",
-                "Move the cluster to other hosts:\n    etcdpilot migrate --to HOST …",
-            )
-            return
-
-
-def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """Members that do not answer this machine may still answer their clients, unless they say that
-    they have no leader."""
-    voters, hosts = inputs.observed.membership.voters, inputs.observed.reachable
-    running = {
-        name
-        for name in voters
-        if name in hosts
-        and hosts[name].process is not None
-        and inputs.observed.etcd.status(name) != Unknown(NO_LEADER)
-    }
-    for step in steps:
-        if not isinstance(step, StopMembers):
-            continue
-        if len(running) > len(voters) // 2 >= len(running - set(step.members)):
-            yield Refusal(
-                f"Cannot {step.title}: they run, and the cluster may need them for its quorum.",
-                "They do not answer this machine, but they may still answer their clients.",
-                "Make sure that this machine can connect to their client ports, and run this again. If no client can use the "
-                "cluster, stop all members, and start them with their new files:\n    etcdpilot down\n    etcdpilot apply",
-                "I2",
-                members=step.members,
-            )
 
 
 def unfinished(wanted: ClusterSpec, agreed: Plan) -> tuple[str, ...]:
@@ -259,7 +203,12 @@ def stop_plan(inputs: PlanningInput, because: str) -> Plan:
                 refusals.append(not_taken_over(member.name, why))
     stop = StopMembers if wanted.kind is HostKind.LOCAL else StopAndDisable
     steps = [stop(running, because)] if running else []
-    return plan_of(inputs, steps, refusals, not_reached(inputs.observed, frozenset()))
+    without: OptOuts = {
+        "ownership": "Only members of this cluster stop, whatever else is on their hosts.",
+        "stopped majority": "The user has asked to stop the cluster.",
+    }
+    unseen = not_reached(inputs.observed, frozenset())
+    return plan_of(inputs, steps, refusals, unseen, without=without)
 
 
 def restart_plan(inputs: PlanningInput, done: frozenset[str] = frozenset()) -> Plan:
@@ -268,18 +217,17 @@ def restart_plan(inputs: PlanningInput, done: frozenset[str] = frozenset()) -> P
     Stopped members start first, so that an interrupted restart is finished.
     """
     names = [name for name in voting(inputs.observed) if name in inputs.wanted.names - done]
+    if unseen := tuple(unreachable_refusals(frozenset(names), inputs.observed)):
+        return plan_of(inputs, refusals=unseen)
     reasons = dict.fromkeys(names, "it was requested")
     steps = (
         *starting_steps(inputs),
         *restarts_alone(inputs, reasons, files_when_restarted(inputs)),
     )
     refusals = (
-        *ownership_refusals(inputs),
         *missing_release_refusals(inputs),
         *learner_refusals(inputs.observed),
         *data_refusals(inputs, formed=True),
-        *unreachable_refusals(frozenset(reasons), inputs.observed),
-        *step_refusals(inputs, steps),
     )
     return plan_of(inputs, steps, refusals)
 
@@ -314,10 +262,10 @@ def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
     """One step, or none if `to` already leads. Refused if no member can take over."""
     leader = next((name for name in voting(inputs.observed) if leads(name, inputs)), "")
     if leader and to == leader:
-        return plan_of(inputs)
+        return plan_of(inputs, without=NO_HOST_CHANGES)
     new = to or successor(leader, inputs)
     if leader and new in voting(inputs.observed):
-        return plan_of(inputs, [MoveLeader(leader, new)])
+        return plan_of(inputs, [MoveLeader(leader, new)], without=NO_HOST_CHANGES)
     if not leader:
         why = "The cluster has no leader."
     elif new:
@@ -328,7 +276,8 @@ def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
         remedy = "Start the members that are down:\n    etcdpilot up"
     else:
         remedy = "See the state of every member:\n    etcdpilot status"
-    return plan_of(inputs, refusals=[Refusal("The leadership cannot be moved.", why, remedy, "I9")])
+    refusal = Refusal("The leadership cannot be moved.", why, remedy, "I9")
+    return plan_of(inputs, refusals=[refusal], without=NO_HOST_CHANGES)
 
 
 def voters_given_up(agreed: Plan) -> tuple[str, ...]:

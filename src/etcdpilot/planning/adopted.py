@@ -6,12 +6,15 @@ restarts it anyway. Then it gets those that etcdpilot writes, among them the mar
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.knowledge import Absent
 from etcdpilot.model.observation import HostObservation
-from etcdpilot.model.plans import Refusal
+from etcdpilot.model.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.step_facts import Trait
+from etcdpilot.model.steps import Step
 
 # What etcdpilot writes differently than others, and what needs no restart of its own.
 # `data-dir` may be a relative path there. Its data was found in the directory of the cluster file.
@@ -73,3 +76,17 @@ def comparable(wanted: ClusterSpec, options: Mapping[str, str]) -> dict[str, str
 
 # If somebody else installs the certificates, the cluster file must name the same files.
 CERTIFICATES = frozenset(name for name in OF_ETCDPILOT if name.endswith("-file"))
+
+
+def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """The kubelet starts such members, and would undo every change. They can only leave."""
+    pods = {each.name for each in inputs.wanted.members if each.is_static_pod}
+    for step in steps:
+        changed = pods & set(step.hosts)
+        if changed and step.traits & (Trait.INSTALLS | Trait.RESTARTS):
+            yield Refusal(
+                f"{listed(tuple(sorted(changed)))} cannot be changed by etcdpilot.",
+                "The kubelet starts this member as a static pod.",
+                "Move the cluster to other hosts:\n    etcdpilot migrate --to HOST …",
+            )
+            return

@@ -19,11 +19,16 @@ from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps import FreeHosts, RenameData, Step, StopAndDisable, StopMembers
 from etcdpilot.planning.adopted import is_untouched, not_taken_over
+from etcdpilot.planning.general_checks import OptOuts, plan_of
 from etcdpilot.planning.ownership import belongs_to, is_a_strangers, unreadable_marker
-from etcdpilot.planning.proof import plan_of
 from etcdpilot.rendering.marker import controller_path
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule, on_members
 from etcdpilot.rendering.unit import is_unit_of, unit_path
+
+WITHOUT: OptOuts = {
+    "ownership": "`is_ours` decides for each host, also without the state directory.",
+    "stopped majority": "The user has asked to end the cluster.",
+}
 
 
 def destroy_plan(
@@ -35,7 +40,7 @@ def destroy_plan(
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     machines = [each for each in (*wanted.members, *wanted.former) if each.name in hosts]
     if refusals := tuple(refused(inputs, machines, gone)):
-        return plan_of(inputs, refusals=refusals)
+        return plan_of(inputs, refusals=refusals, without=WITHOUT)
     ours = [
         member
         for member in machines
@@ -49,7 +54,7 @@ def destroy_plan(
         *(() if only_host else ownership_warnings(inputs, ours)),
         *of_other_clusters(inputs, machines),
     )
-    return plan_of(inputs, steps, warnings=warnings)
+    return plan_of(inputs, steps, warnings=warnings, without=WITHOUT)
 
 
 def is_ours(

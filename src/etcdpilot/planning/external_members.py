@@ -19,8 +19,8 @@ from etcdpilot.model.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.step_facts import stopped
 from etcdpilot.model.steps import Step
 from etcdpilot.planning import proof
+from etcdpilot.planning.general_checks import plan_of
 from etcdpilot.planning.members import hand_over
-from etcdpilot.planning.proof import plan_of
 
 
 def with_newcomer(wanted: ClusterSpec, name: str, peer_urls: tuple[str, ...]) -> ClusterSpec:
@@ -48,9 +48,9 @@ def join_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> P
     """The next step of a member that joins; none while it waits to be started, or has joined."""
     match inputs.observed.membership.state_of(name):
         case MemberState.ABSENT:
-            return checked(inputs, [AddLearner(name, peer_urls)])
+            return adding_plan(inputs, [AddLearner(name, peer_urls)])
         case MemberState.LEARNING:
-            return checked(inputs, [PromoteLearner(name)])
+            return plan_of(inputs, [PromoteLearner(name)])
         case _:
             return plan_of(inputs)
 
@@ -63,7 +63,7 @@ def promote_plan(inputs: PlanningInput) -> Plan:
     ]
     steps = [PromoteLearner(name) for name in sorted(states.learners - set(waiting))]
     if not waiting:
-        return checked(inputs, steps)
+        return plan_of(inputs, steps)
     refusal = Refusal(
         f"{waiting[0]} is registered as a member, but it does not run.",
         "It gets its vote when it runs and has caught up.",
@@ -77,7 +77,7 @@ def leave_plan(inputs: PlanningInput, name: str) -> Plan:
     """A leader hands over first."""
     if name not in inputs.entries:
         return plan_of(inputs)
-    return checked(inputs, leave(inputs, name))
+    return plan_of(inputs, leave(inputs, name))
 
 
 def leave(inputs: PlanningInput, name: str) -> Iterator[Step]:
@@ -90,47 +90,42 @@ def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -
     """A member that is down leaves, and an empty one of its name joins; then as `join_plan`."""
     if inputs.observed.membership.state_of(name) is not MemberState.DOWN:
         return join_plan(inputs, name, peer_urls)
-    return checked(inputs, [*leave(inputs, name), AddLearner(name, peer_urls)])
+    return adding_plan(inputs, [*leave(inputs, name), AddLearner(name, peer_urls)])
 
 
 def move_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
     """The others look for it at the new address from then on, so it must be spared until it
     listens there."""
-    entry, states = inputs.entries[name], inputs.observed.membership
+    entry = inputs.entries[name]
     if entry.peer_urls == peer_urls:
         return plan_of(inputs)
-    found = checked(inputs, [UpdateMember(name, as_hex(entry.id), peer_urls)])
-    if entry.is_learner:
-        refusal = Refusal(
+    step = UpdateMember(name, as_hex(entry.id), peer_urls)
+    return plan_of(inputs, [step], move_refusals(inputs, name))
+
+
+def move_refusals(inputs: PlanningInput, name: str) -> Iterator[Refusal]:
+    states = inputs.observed.membership
+    meanwhile = stopped((name,), states).quorum
+    if inputs.entries[name].is_learner:
+        yield Refusal(
             f"{name} is a learner, and its address cannot be changed now.",
             "Some releases of etcd make a learner a voter at once when its address changes, even if it has not "
             "copied all data.",
             "Promote it first:\n    etcdpilot member promote",
             "I23",
         )
-        return replace(found, refusals=(refusal, *found.refusals))
-    meanwhile = stopped((name,), states).quorum
-    if states.quorum.voters > 2 and not meanwhile.holds:
-        refusal = Refusal(
+    elif states.quorum.voters > 2 and not meanwhile.holds:
+        yield Refusal(
             f"The address of {name} cannot be changed now: the cluster would lose quorum.",
             f"Until {name} listens there, {proof.short_of(meanwhile)}.",
             proof.START_FIRST,
             "I2",
         )
-        return replace(found, refusals=(refusal, *found.refusals))
-    return found
 
 
-def checked(inputs: PlanningInput, steps: Iterable[Step]) -> Plan:
-    """With the same checks as for clusters of ours."""
-    steps = tuple(steps)
-    planned = tuple(proof.planned_steps(steps, inputs.observed.membership))
-    refusals = (
-        *proof.alarm_refusals(steps, inputs.observed.etcd),
-        *proof.refusals(planned),
-        *unhealthy_refusals(planned),
-    )
-    return plan_of(inputs, steps, refusals)
+def adding_plan(inputs: PlanningInput, steps: Iterable[Step]) -> Plan:
+    found = plan_of(inputs, steps)
+    return replace(found, refusals=(*found.refusals, *unhealthy_refusals(found.steps)))
 
 
 def unhealthy_refusals(steps: Iterable[PlannedStep]) -> Iterator[Refusal]:

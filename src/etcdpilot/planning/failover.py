@@ -9,48 +9,34 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from etcdpilot.model.adoption_steps import MoveIntoService
 from etcdpilot.model.consumer_steps import PauseFailover, ResumeFailover
-from etcdpilot.model.member_steps import RemoveMember
 from etcdpilot.model.plans import PlanningInput
-from etcdpilot.model.restore_steps import SwitchToRestoredCluster
+from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import (
-    FreeHosts,
-    MoveData,
-    RenameData,
-    RestartMember,
     Step,
-    StopAndDisable,
-    StopMembers,
 )
-from etcdpilot.model.user_steps import EnableAuthentication
 
-STOPPING = (
-    EnableAuthentication,
-    MoveData,
-    MoveIntoService,
-    RemoveMember,
-    RestartMember,
-    StopAndDisable,
-    StopMembers,
-)
-# Patroni keeps the pause in etcd. It ends if the cluster does, or if a backup replaces its data.
-ENDING = (FreeHosts, RenameData, SwitchToRestoredCluster)
+INTERRUPTING = Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM | Trait.INTERRUPTS_CLIENTS
 
 
 def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[Step, ...]:
     """The steps, with a pause before them if one of them stops a member, and the resumption at the
-    end."""
-    steps = tuple(step for step in steps if not isinstance(step, PauseFailover | ResumeFailover))
+    end.
+
+    Patroni keeps the pause in etcd. So it cannot pause while an alarm blocks writes, and the pause
+    ends with the cluster, or when a backup replaces its data.
+    """
+    steps = tuple(step for step in steps if Trait.SWITCHES_FAILOVER not in step.traits)
     programs = {consumer.name: consumer for consumer in inputs.wanted.consumers}
     pausing = tuple(name for name, consumer in programs.items() if consumer.pauses)
     paused = tuple(name for name in programs if name in inputs.recorded.paused)
     before = after = inputs.observed.membership
     for step in steps:
         after = step.after(after)
-    if any(isinstance(step, ENDING) for step in steps):
+    if any(Trait.ENDS_CLUSTER in step.traits for step in steps):
         return steps
-    if pausing and before.quorum.holds and any(isinstance(step, STOPPING) for step in steps):
+    can_write = before.quorum.holds and not inputs.observed.etcd.alarms
+    if pausing and can_write and any(step.traits & INTERRUPTING for step in steps):
         steps = (PauseFailover(pausing), *steps)
         paused = tuple(dict.fromkeys((*pausing, *paused)))
     if paused and after.quorum.holds:

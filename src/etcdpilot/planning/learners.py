@@ -11,16 +11,17 @@ from etcdpilot.model.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.steps import Step
 from etcdpilot.model.upgrade_first import UPGRADE_FIRST, UpgradeFirst
 from etcdpilot.model.versions import PATTERN, Version
 from etcdpilot.planning.last_runs import last_run_of
+from etcdpilot.planning.proof import planned_steps
 
 
-def learner_support_refusals(
-    inputs: PlanningInput, steps: Sequence[PlannedStep]
-) -> Iterator[Refusal]:
+def learner_support_refusals(inputs: PlanningInput, due: Sequence[Step]) -> Iterator[Refusal]:
     """Every member applies the change of the member list, so all that stay until then count, not
     only the one that receives the request. Members restart with a new release only afterwards."""
+    steps = tuple(planned_steps(due, inputs.observed.membership))
     adding = [each for each in steps if isinstance(each.step, AddLearner)]
     if not adding:
         return

@@ -13,12 +13,13 @@ from etcdpilot.model.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.steps import Step
-from etcdpilot.planning.data import began_otherwise, lost_data, once_others_run
+from etcdpilot.planning.data import lost_data, once_others_run
 from etcdpilot.planning.members import (
     is_same_place,
     out_of_reach,
     replaces_on_same_host,
 )
+from etcdpilot.planning.ownership import foreign_cluster_refusals
 from etcdpilot.planning.services import leaving_but_needed
 
 # a healthy member may be removed before its replacement has joined
@@ -128,29 +129,6 @@ def duplicate_name_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             "the other one from the cluster first, and rename the member afterwards.",
             "I1",
         )
-
-
-def foreign_cluster_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Members that belong to another cluster, which only its ID shows."""
-    changed = (
-        "If you changed the discovery token in the cluster file, write the old one again. Otherwise:\n"
-        if inputs.recorded.tried
-        else ""
-    )
-    for name, status in inputs.observed.etcd.statuses:
-        if (
-            isinstance(status, Known)
-            and not began_otherwise(inputs, name)  # `data_refusals` says what to do
-            and as_hex(status.value.cluster_id) != inputs.recorded.cluster_id
-        ):
-            yield Refusal(
-                f"{name} belongs to another cluster.",
-                f"Its cluster ID is {as_hex(status.value.cluster_id)}. The ID of {inputs.wanted.name} is "
-                f"{inputs.recorded.cluster_id}.",
-                f"{changed}Find out which cluster uses the data of {name} before you change anything:\n    etcdpilot status",
-                "I1",
-                members=(name,),
-            )
 
 
 def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:

@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec, retired
 from etcdpilot.model.knowledge import Known, Unknown
@@ -14,7 +15,10 @@ from etcdpilot.model.observation import HostObservation, InstalledEtcd, Marker, 
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.step_facts import Trait
+from etcdpilot.model.steps import Step
 from etcdpilot.planning.adopted import started_by_hand
+from etcdpilot.planning.data import began_otherwise
 
 
 def unfinished_destruction(wanted: ClusterSpec) -> Refusal:
@@ -43,11 +47,15 @@ def unreachable_refusals(
             )
 
 
-def unseen_warnings(needed: frozenset[str], inputs: PlanningInput) -> Iterator[str]:
+def unreachable_host_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    on_hosts = (step for step in steps if Trait.ONLY_REQUESTS not in step.traits)
+    needed = frozenset(name for step in on_hosts for name in step.hosts)
+    return unreachable_refusals(needed, inputs.observed)
+
+
+def unseen_warnings(inputs: PlanningInput) -> Iterator[str]:
     """Hosts that cannot be reached, but are not needed by a step."""
     for name, why in inputs.observed.unreachable.items():
-        if name in needed:
-            continue
         if name in inputs.wanted.names:
             yield f"The host of {name} cannot be checked, so the plan may be incomplete: {why}"
         else:
@@ -372,3 +380,30 @@ def is_this_member(
 def may_hold_port(host: HostObservation) -> bool:
     """Whether systemd is restarting it. Then its last process may still use the port."""
     return host.service.active in ("activating", "deactivating", "active")
+
+
+def foreign_cluster_refusals(
+    inputs: PlanningInput, steps: Sequence[Step] = ()
+) -> Iterator[Refusal]:
+    """Members that belong to another cluster, which only its ID shows."""
+    if steps and not (inputs.recorded.formed and inputs.recorded.cluster_id):
+        return  # requests to a cluster need no state directory, and without it its ID is not known
+    changed = (
+        "If you changed the discovery token in the cluster file, write the old one again. Otherwise:\n"
+        if inputs.recorded.tried
+        else ""
+    )
+    for name, status in inputs.observed.etcd.statuses:
+        if (
+            isinstance(status, Known)
+            and not began_otherwise(inputs, name)  # `data_refusals` says what to do
+            and as_hex(status.value.cluster_id) != inputs.recorded.cluster_id
+        ):
+            yield Refusal(
+                f"{name} belongs to another cluster.",
+                f"Its cluster ID is {as_hex(status.value.cluster_id)}. The ID of {inputs.wanted.name} is "
+                f"{inputs.recorded.cluster_id}.",
+                f"{changed}Find out which cluster uses the data of {name} before you change anything:\n    etcdpilot status",
+                "I1",
+                members=(name,),
+            )

@@ -1,4 +1,5 @@
-"""Simulates a plan, and refuses it if the quorum would be lost or is missing.
+"""Simulates a plan, and refuses it if the quorum would be lost or is missing, or if a member
+would not come back.
 
 The numbers are those of the promises in `model/codes.py`.
 """
@@ -6,26 +7,26 @@ The numbers are those of the promises in `model/codes.py`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 
 from etcdpilot.model.cluster import retired
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.membership import Membership, MemberState, Quorum
-from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.model.plans import Plan, PlannedStep, PlanningInput, Refusal
+from etcdpilot.model.plans import PlannedStep, PlanningInput, Refusal
+from etcdpilot.model.restoring import MiB
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import Step
-from etcdpilot.model.upgrade_first import workable
-from etcdpilot.planning.failover import with_failover_paused
-from etcdpilot.planning.learners import learner_support_refusals, upgrade_first
-from etcdpilot.planning.v2_api import v2_warnings
+from etcdpilot.model.unreachable import NO_LEADER
 
 START_FIRST = "Start the members that are down first:\n    etcdpilot up"
+# A restart frees the 64 MB that etcd reserves for its log, so only the database needs more space.
+ROOM_TO_START = 16 * MiB
 
 
-def alarm_refusals(steps: Iterable[Step], observed: EtcdObservation) -> Iterator[Refusal]:
+def alarm_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
     """With an alarm, members can only leave. None joins, restarts or gets another release."""
+    observed = inputs.observed.etcd
     moved = [step for step in steps if Trait.BLOCKED_BY_ALARM in step.traits]
     if observed.alarms and moved:
         raised = ", ".join(sorted({alarm.type.value for alarm in observed.alarms}))
@@ -37,24 +38,43 @@ def alarm_refusals(steps: Iterable[Step], observed: EtcdObservation) -> Iterator
         )
 
 
-def plan_of(
-    inputs: PlanningInput,
-    steps: Iterable[Step] = (),
-    refusals: Iterable[Refusal] = (),
-    warnings: Iterable[str] = (),
-) -> Plan:
-    start, refusals = inputs.observed.membership, tuple(refusals)
-    steps = tuple(steps)
-    if steps or not refusals:
-        steps = with_failover_paused(inputs, steps)
-    planned = tuple(planned_steps(steps, start))
-    first = upgrade_first(inputs)
-    refusals = (
-        *learner_support_refusals(inputs, planned),
-        *(replace(each, remedy=workable(each.remedy, first)) for each in refusals),
-    )
-    warnings = tuple(workable(each, first) for each in (*warnings, *v2_warnings(inputs, steps)))
-    return Plan(inputs.wanted.name, start, planned, refusals, warnings)
+def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """Members that do not answer this machine may still answer their clients, unless they say that
+    they have no leader."""
+    voters, hosts = inputs.observed.membership.voters, inputs.observed.reachable
+    running = {
+        name
+        for name in voters
+        if name in hosts
+        and hosts[name].process is not None
+        and inputs.observed.etcd.status(name) != Unknown(NO_LEADER)
+    }
+    for step in steps:
+        if Trait.MAY_COST_QUORUM not in step.traits:
+            continue
+        if len(running) > len(voters) // 2 >= len(running - set(step.hosts)):
+            yield Refusal(
+                f"Cannot {step.title}: they run, and the cluster may need them for its quorum.",
+                "They do not answer this machine, but they may still answer their clients.",
+                "Make sure that this machine can connect to their client ports, and run this again. If no client can use the "
+                "cluster, stop all members, and start them with their new files:\n    etcdpilot down\n    etcdpilot apply",
+                "I2",
+                members=step.hosts,
+            )
+
+
+def full_disk_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
+    """With a full disk, a running etcd continues for a while, but does not start again."""
+    restarts = (step for step in steps if Trait.RESTARTS in step.traits)
+    for name in dict.fromkeys(name for step in restarts for name in step.hosts):
+        host = inputs.observed.reachable.get(name)
+        if host is not None and host.machine.free_bytes < ROOM_TO_START:
+            yield Refusal(
+                f"The disk of {name} is full, so it would not start again after a restart.",
+                f"{host.machine.free_bytes // MiB} MiB are free where its data is, {ROOM_TO_START // MiB} MiB are needed.",
+                f"Free space on the host of {name}, and run this again.",
+                members=(name,),
+            )
 
 
 def planned_steps(steps: Iterable[Step], start: Membership) -> Iterator[PlannedStep]:
@@ -66,12 +86,9 @@ def planned_steps(steps: Iterable[Step], start: Membership) -> Iterator[PlannedS
         now = then
 
 
-def refusals(steps: Iterable[PlannedStep]) -> Iterator[Refusal]:
+def quorum_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
     """At most one for each step."""
-    for each in steps:
-        broken = broken_promise(each)
-        if broken is not None:
-            yield broken
+    return filter(None, map(broken_promise, planned_steps(steps, inputs.observed.membership)))
 
 
 def broken_promise(each: PlannedStep) -> Refusal | None:
@@ -133,7 +150,7 @@ def broken_promise(each: PlannedStep) -> Refusal | None:
             START_FIRST,
             "I2",
         )
-    if len(each.leaves.learners) > 1:
+    if len(each.leaves.learners) > max(1, len(each.relies_on.learners)):
         return Refusal(
             f"Cannot {each.step.title}: there is already a learner.",
             "etcd allows one learner at a time.",

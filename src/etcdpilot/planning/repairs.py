@@ -9,11 +9,11 @@ from datetime import datetime
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.answers import AlarmType
 from etcdpilot.model.cluster import ClusterSpec, retired
-from etcdpilot.model.member_steps import AddLearner, PromoteLearner, RemoveMember, UpdateMember
+from etcdpilot.model.member_steps import RemoveMember
 from etcdpilot.model.membership import MemberState
-from etcdpilot.model.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.step_facts import Trait
-from etcdpilot.model.steps import Step, StopMembers
+from etcdpilot.model.steps import Step
 from etcdpilot.model.upkeep_policy import (
     Action,
     AutomaticChange,
@@ -21,10 +21,8 @@ from etcdpilot.model.upkeep_policy import (
     LastingProblem,
     UpkeepPolicy,
 )
-from etcdpilot.model.user_steps import UserStep
-from etcdpilot.planning import proof
+from etcdpilot.planning.general_checks import plan_of
 from etcdpilot.planning.members import clear
-from etcdpilot.planning.proof import plan_of
 
 LOOKS = 3  # in a row, before a member counts as dead: it may only be restarting each time
 
@@ -99,11 +97,7 @@ def remove_learner_plan(inputs: PlanningInput, change: AutomaticChange) -> Plan:
     why = "it was added, but has never started"
     steps: list[Step] = [RemoveMember(change.member, change.member_id, because=why)]
     steps += clear(change.member, inputs)
-    refusals = [
-        *proof.alarm_refusals(steps, inputs.observed.etcd),
-        *proof.refusals(proof.planned_steps(steps, inputs.observed.membership)),
-    ]
-    return plan_of(inputs, steps, refusals)
+    return plan_of(inputs, steps)
 
 
 def is_still_dead(plan: Plan, member: str) -> bool:
@@ -112,24 +106,27 @@ def is_still_dead(plan: Plan, member: str) -> bool:
 
 
 def other_changes(plan: Plan, member: str) -> Iterator[Refusal]:
-    """A replacement does not carry out what somebody else has changed in the cluster file."""
+    """A replacement does not carry out what somebody else has changed in the cluster file, and
+    does not stop other members, even if they are back with old data."""
     own = {member, retired(member)}
-    for step in (each.step for each in plan.steps):
-        match step:
-            case _ if Trait.PAUSES_MEMBER in step.traits or isinstance(
-                step, UserStep | UpdateMember
-            ):
-                foreign = True
-            case AddLearner(name) | PromoteLearner(name) | RemoveMember(name):
-                foreign = name not in own
-            case StopMembers(names):
-                foreign = not own.issuperset(names)
-            case _:
-                foreign = False
-        if foreign:
+    for each in plan.steps:
+        if not is_part_of_replacement(each, own):
             yield Refusal(
-                f"{member} is not replaced, because the cluster file has other changes.",
-                f"They need this step: {step}.",
+                f"{member} is not replaced, because other changes are due.",
+                f"They need this step: {each.step}.",
                 "Carry them out first:\n    etcdpilot apply",
             )
             return
+
+
+def is_part_of_replacement(each: PlannedStep, own: set[str]) -> bool:
+    """Steps that disturb no member, and those that change only the replaced one and its
+    successor."""
+    step = each.step
+    if Trait.PAUSES_MEMBER in step.traits:
+        return False
+    if step.traits & (Trait.HARMLESS | Trait.PART_OF_RENEWAL):
+        return True
+    moved = {name for name, _ in set(each.relies_on.states) ^ set(each.leaves.states)}
+    changed = moved | set(step.hosts)
+    return bool(changed) and changed <= own

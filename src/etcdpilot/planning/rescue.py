@@ -7,7 +7,6 @@ data is not changed. Another plan, once they answer, is for the programs that us
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from etcdpilot.model.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.model.cluster import ClusterSpec
@@ -17,21 +16,23 @@ from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.rotation import RotationPhase
 from etcdpilot.model.steps import InstallBinaries, StartMembers, Step, StopMembers, WriteFiles
-from etcdpilot.planning import proof
 from etcdpilot.planning.adopted import is_untouched
 from etcdpilot.planning.certificates import authority_names, operator_due
 from etcdpilot.planning.consumers import consumer_warnings, updates_due
 from etcdpilot.planning.data import data_refusals, lost_data, lost_warnings
 from etcdpilot.planning.files import all_changes
+from etcdpilot.planning.general_checks import OptOuts, plan_of
 from etcdpilot.planning.given import no_other_signer
-from etcdpilot.planning.lifetimes import late_clock_refusals
-from etcdpilot.planning.ownership import ownership_refusals, unseen_warnings
-from etcdpilot.planning.proof import plan_of
+from etcdpilot.planning.ownership import unseen_warnings
 from etcdpilot.planning.restoring import answers
 from etcdpilot.planning.rotation import LEAF, files_of_kind, just_rotated, none_of_ours
 from etcdpilot.planning.services import newer_bundle
 
 DARK = "certificates are not valid any more"
+WITHOUT: OptOuts = {
+    "stopped majority": "Their certificates are not valid, or their CA is lost. They get a quorum "
+    "with new ones only if all start again."
+}
 
 
 def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
@@ -41,7 +42,6 @@ def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
     if ended and inputs.observed.membership.quorum.holds:
         return plan_of(inputs, updates_due(inputs), warnings=consumer_warnings(inputs))
     standing = (
-        *ownership_refusals(inputs),
         *data_refusals(inputs, formed=True, only_starting=inputs.observed.membership.quorum.holds),
         *no_rescue_now(inputs, new_authority=new_authority),
     )
@@ -52,14 +52,11 @@ def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
     else:
         steps = tuple(rescue_steps(inputs, new_authority=new_authority))
     warnings = (
-        *unseen_warnings(frozenset(), inputs),
+        *unseen_warnings(inputs),
         *lost_warnings(inputs),
         *consumer_warnings(inputs),
     )
-    found = plan_of(inputs, steps, warnings=warnings)
-    return replace(
-        found, refusals=(*late_clock_refusals(inputs, steps), *proof.refusals(found.steps))
-    )
+    return plan_of(inputs, steps, warnings=warnings, without=WITHOUT)
 
 
 def needs_operator_first(inputs: PlanningInput) -> bool:

@@ -42,11 +42,10 @@ from etcdpilot.model.versions import Version
 from etcdpilot.planning.certificates import authority_steps
 from etcdpilot.planning.data import foreign, of_somebody
 from etcdpilot.planning.files import all_changes
+from etcdpilot.planning.general_checks import OptOuts, plan_of
 from etcdpilot.planning.given import given_refusals
 from etcdpilot.planning.learners import upgrade_first
 from etcdpilot.planning.members import is_up, is_used_again, needs_binary
-from etcdpilot.planning.ownership import ownership_refusals
-from etcdpilot.planning.proof import plan_of
 from etcdpilot.rendering.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
 
@@ -92,9 +91,12 @@ def restore_plan(before: PlanningInput, restore: Restore) -> Plan:
     inputs = RestoreInput(
         before.wanted, observed, before.recorded, before.now, before.files, restore=restore
     )
+    # Markers with the old and the new identity both belong to this cluster.
+    formed = replace(inputs, recorded=replace(inputs.recorded, formed=True))
     if refusals := tuple(refused(inputs)):
-        return plan_of(inputs, refusals=refusals)
-    return plan_of(inputs, restore_steps(inputs), warnings=warnings(inputs))
+        return plan_of(formed, refusals=refusals)
+    without: OptOuts = {"stopped majority": "The user has asked to replace the running cluster."}
+    return plan_of(formed, restore_steps(inputs), warnings=warnings(inputs), without=without)
 
 
 def without_others(inputs: PlanningInput) -> Observation:
@@ -199,8 +201,6 @@ def changed_files(unplaced: tuple[str, ...], inputs: RestoreInput) -> Files:
 
 def refused(inputs: RestoreInput) -> Iterator[Refusal]:
     yield from running_member_refusals(inputs)
-    # Markers with the old and the new identity both belong to this cluster.
-    yield from ownership_refusals(replace(inputs, recorded=replace(inputs.recorded, formed=True)))
     yield from data_of_others(inputs)
     yield from snapshot_refusals(inputs)
     yield from given_refusals(inputs)

@@ -15,7 +15,7 @@ from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import DataObservation, HostObservation
-from etcdpilot.model.plans import PlanningInput, Refusal
+from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.returned import BEFORE
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps import DisableService, MoveDataAside, Step
@@ -86,12 +86,13 @@ def returned_warnings(inputs: PlanningInput) -> Iterator[str]:
         )
 
 
-def with_way_to_stop_returned(refusals: list[Refusal], inputs: PlanningInput) -> list[Refusal]:
+def with_way_to_stop_returned(plan: Plan, inputs: PlanningInput) -> Plan:
     """If the plan is refused for another reason, the old cluster must not run on until then."""
-    if not refusals:
-        return refusals
-    first, *others = refusals
-    return [replace(first, remedy="\n".join((first.remedy, *ways_to_stop(inputs)))), *others]
+    if not plan.refusals:
+        return plan
+    first, *others = plan.refusals
+    first = replace(first, remedy="\n".join((first.remedy, *ways_to_stop(inputs))))
+    return replace(plan, refusals=(first, *others))
 
 
 def ways_to_stop(inputs: PlanningInput) -> Iterator[str]:

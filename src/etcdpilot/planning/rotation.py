@@ -16,25 +16,19 @@ from etcdpilot import planning
 from etcdpilot.model.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.consumer_steps import (
-    PauseFailover,
     RenewClients,
-    ResumeFailover,
     UpdateConsumer,
 )
 from etcdpilot.model.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.member_steps import MoveLeader
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.recorded_state import IssuedClient, RecordedState
 from etcdpilot.model.rotation import RotationPhase
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import (
-    EnableServices,
-    RestartMember,
     SaveSnapshot,
-    StartMembers,
     Step,
-    StopMembers,
     WriteFiles,
 )
 from etcdpilot.planning.adopted import is_as_found, not_taken_over
@@ -47,15 +41,14 @@ from etcdpilot.planning.consumers import (
     updates_of_phase,
 )
 from etcdpilot.planning.files import all_changes
+from etcdpilot.planning.general_checks import NOTHING_TO_DO, plan_of
 from etcdpilot.planning.given import no_other_signer
 from etcdpilot.planning.lifetimes import (
     ABOUT_TO_EXPIRE,
-    late_clock_refusals,
     renewals_first,
     untrusted_refusals,
 )
-from etcdpilot.planning.ownership import ownership_refusals, unreachable_refusals
-from etcdpilot.planning.proof import plan_of
+from etcdpilot.planning.ownership import unreachable_refusals
 from etcdpilot.planning.services import rolling_steps
 from etcdpilot.rendering.certificate_files import (
     client_authority,
@@ -92,7 +85,7 @@ def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
         return rest
     recorded = replace(inputs.recorded, rotation=None)
     if refusal := other_change_refusal(rest, wanted, recorded) or as_found_refusal(inputs):
-        return refused(rest, refusal)
+        return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
     leaves = {member.name: files_of_kind(inputs, member.name, *LEAF) for member in wanted.members}
     steps: tuple[Step, ...] = (
         IssueOperatorCertificate(ASKED),
@@ -125,8 +118,8 @@ def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     neither does a member that is down.
     """
     if inputs.wanted.tls.given is not None or not inputs.wanted.encrypted:
-        return plan_of(inputs)
-    if reasons := (*ownership_refusals(inputs), *untrusted_refusals(inputs)):
+        return plan_of(inputs, without=NOTHING_TO_DO)
+    if reasons := tuple(untrusted_refusals(inputs)):
         return plan_of(inputs, refusals=reasons)
     leaves = {name: files_of_kind(inputs, name, *LEAF) for name in inputs.files}
     changes = all_changes(inputs, leaves)
@@ -136,7 +129,7 @@ def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
         steps.append(WriteFiles(tuple(renewed.items()), because=ABOUT_TO_EXPIRE))
     steps += program_renewals(inputs)
     steps += renewals(clients)
-    return plan_of(inputs, steps, late_clock_refusals(inputs, steps))
+    return plan_of(inputs, steps)
 
 
 def program_renewals(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
@@ -173,21 +166,14 @@ def other_change_refusal(
 
 
 def is_of_certificates(step: Step) -> bool:
-    match step:
-        case IssueOperatorCertificate() | UpdateConsumer() | ResumeFailover():
-            return True
-        case WriteFiles():
-            written = (file.content for _, files in step.files for file in files)
-            return all(isinstance(content, LeafCertificate | LeafKey) for content in written)
-        case _:
-            return False
+    if isinstance(step, WriteFiles):
+        return all(leaves_of(files) == files for _, files in step.files)
+    return Trait.PART_OF_RENEWAL in step.traits
 
 
 def may_belong_to_phase(step: Step) -> bool:
     """Whether the step may be the rest of an interrupted phase."""
-    brought_back = StartMembers | StopMembers | RestartMember | MoveLeader | EnableServices
-    programs = UpdateConsumer | PauseFailover | ResumeFailover
-    return isinstance(step, brought_back | IssueOperatorCertificate | WriteFiles | programs)
+    return bool(step.traits & (Trait.PART_OF_ROTATION | Trait.PART_OF_RENEWAL))
 
 
 def none_of_ours(wanted: ClusterSpec) -> Refusal:
@@ -229,9 +215,9 @@ def rotation_plan(
     if rest.refusals:
         return rest
     if recorded.rotation is None and just_rotated(recorded, now) and not again:
-        return replace(rest, steps=(), changes=(), warnings=(rotated_words(recorded),))
+        return plan_of(inputs, warnings=[rotated_words(recorded)])
     if refusal := other_change_refusal(rest, wanted, recorded) or no_rotation_now(inputs):
-        return refused(rest, refusal)
+        return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
     steps = tuple(each.step for each in rest.steps)
     known = {(each.name, each.directory): each for each in (*recorded.clients, *clients)}
     old = clients_of_old_authority(wanted, recorded, tuple(known.values()), now)
@@ -389,9 +375,7 @@ def files_of_kind(inputs: PlanningInput, name: str, *kinds: type) -> tuple[FileS
 
 
 def planned(inputs: PlanningInput, steps: tuple[Step, ...]) -> Plan:
-    refusals = list(unreachable_refusals(inputs.wanted.names, inputs.observed)) if steps else []
-    refusals += planning.step_refusals(inputs, steps)
-    found = plan_of(inputs, steps, refusals)
+    found = plan_of(inputs, steps)
     return replace(found, warnings=tuple(words_for_clients(found)))
 
 
@@ -400,7 +384,3 @@ def words_for_clients(found: Plan) -> Iterator[str]:
         # Before the first step, the question asks for it.
         if isinstance(step, AdvanceCaRotation) and step.to in CLIENTS_FOLLOW and number > 1:
             yield CLIENTS_FOLLOW[step.to].format(number=number)
-
-
-def refused(rest: Plan, refusal: Refusal) -> Plan:
-    return replace(rest, steps=(), changes=(), refusals=(refusal,))

@@ -10,8 +10,7 @@ from etcdpilot.model.steps import Step, WriteFiles
 from etcdpilot.model.upkeep import StartTimers, StopTimers
 from etcdpilot.planning.adopted import is_as_found, is_untouched, not_taken_over
 from etcdpilot.planning.files import all_changes
-from etcdpilot.planning.ownership import ownership_refusals, unreachable_refusals
-from etcdpilot.planning.proof import plan_of
+from etcdpilot.planning.general_checks import plan_of
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule, timer_unit
 
 WHY = "members take backups on a schedule"
@@ -60,7 +59,7 @@ def schedule_plan(inputs: PlanningInput, *, access_control: bool) -> Plan:
     ]
     if access_control:
         refusals += access_refusals(wanted)
-    return judged(inputs, steps, refusals)
+    return plan_of(inputs, steps, refusals)
 
 
 def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
@@ -83,7 +82,7 @@ def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
 
 def unschedule_plan(inputs: PlanningInput) -> Plan:
     """Only stops the timers. Their snapshots and files stay."""
-    return judged(
+    return plan_of(
         inputs, [StopTimers(names, timer) for timer, names in timers(inputs.wanted.members)]
     )
 
@@ -95,8 +94,3 @@ def timers(members: Iterable[MemberSpec]) -> list[tuple[str, tuple[str, ...]]]:
         timer = f"{timer_unit(member)}.timer"
         found[timer] = (*found.get(timer, ()), member.name)
     return list(found.items())
-
-
-def judged(inputs: PlanningInput, steps: Iterable[Step], refusals: Iterable[Refusal] = ()) -> Plan:
-    unreachable = unreachable_refusals(inputs.wanted.names, inputs.observed)
-    return plan_of(inputs, steps, (*ownership_refusals(inputs), *unreachable, *refusals))

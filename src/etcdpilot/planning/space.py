@@ -7,7 +7,7 @@ and after it has handed over, and not while another member is down, joining or b
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.answers import AlarmType, MemberStatus
@@ -16,19 +16,17 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import LAGGING, MemberState
 from etcdpilot.model.observation import Observation
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.steps import RestartMember, SaveSnapshot, Step
+from etcdpilot.model.steps import SaveSnapshot, Step
 from etcdpilot.model.upkeep import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
 from etcdpilot.model.versions import Version
 from etcdpilot.planning import proof
+from etcdpilot.planning.general_checks import NO_HOST_CHANGES, OptOuts, plan_of
 from etcdpilot.planning.members import hand_over, leader_last
-from etcdpilot.planning.proof import plan_of
 
 MIB = 2**20
 ALARM = "of the alarm NOSPACE"  # follows `because`
 # etcd writes the new database next to the old one, and then replaces it.
 ROOM_FACTOR = 1.1
-# A restart frees the 64 MB that etcd reserves for its log, so only the database needs more space.
-ROOM_TO_START = 16 * MIB
 ROOM_LEFT = 64 * MIB  # the log preallocates its files
 
 
@@ -60,10 +58,12 @@ def defrag_plan(
     return judged(inputs, defrag_steps(inputs, reasons), list(reasons))
 
 
-def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0) -> Plan:
-    """Without the alarm, only check the cluster. `up_to`: the last revision that a saved plan
-    compacts."""
+def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0, *, prove: bool = True) -> Plan:
+    """Without the alarm, only check the cluster, if `prove`. `up_to`: the last revision that a
+    saved plan compacts."""
     alarms = [each for each in inputs.observed.etcd.alarms if each.type is AlarmType.NOSPACE]
+    if not alarms and not prove:
+        return plan_of(inputs, without=NO_HOST_CHANGES)
     if not alarms:
         return judged(inputs, [ProveWrite()], [])
     names = {entry.id: name for name, entry in inputs.entries.items()}
@@ -132,12 +132,14 @@ def because(status: MemberStatus) -> str:
 
 def judged(inputs: PlanningInput, steps: Iterable[Step], defragmented: list[str]) -> Plan:
     observed = inputs.observed
-    found = plan_of(inputs, steps, warnings=warnings(observed, defragmented))
     if defragmented:
         refusals = [*ill_health(observed), *no_room(observed, defragmented)]
     else:
         refusals = list(no_quorum(observed))
-    return replace(found, refusals=tuple(refusals or proof.refusals(found.steps)))
+    without: OptOuts = NO_HOST_CHANGES
+    if refusals:
+        without = {**without, "quorum": "The plan is refused, and the proof would repeat why."}
+    return plan_of(inputs, steps, refusals, warnings(observed, defragmented), without=without)
 
 
 def no_quorum(observed: Observation) -> Iterator[Refusal]:
@@ -212,19 +214,6 @@ def no_room(observed: Observation, names: list[str]) -> Iterator[Refusal]:
                 f"The disk of {name} has no room for a second copy of the database.",
                 f"{host.value.machine.free_bytes // MIB} MiB are free there, {needed // MIB} MiB are needed.",
                 f"Free space on {name}, and run this again.",
-            )
-
-
-def full_disk_refusals(steps: Iterable[Step], observed: Observation) -> Iterator[Refusal]:
-    """With a full disk, a running etcd continues for a while, but does not start again."""
-    for name in dict.fromkeys(step.member for step in steps if isinstance(step, RestartMember)):
-        host = observed.reachable.get(name)
-        if host is not None and host.machine.free_bytes < ROOM_TO_START:
-            yield Refusal(
-                f"The disk of {name} is full, so it would not start again after a restart.",
-                f"{host.machine.free_bytes // MIB} MiB are free where its data is, {ROOM_TO_START // MIB} MiB are needed.",
-                f"Free space on the host of {name}, and run this again.",
-                members=(name,),
             )
 
 

@@ -10,21 +10,19 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.model.certificate_steps import IssueOperatorCertificate
-from etcdpilot.model.consumer_steps import ResumeFailover
 from etcdpilot.model.files import Files, FileSpec, Text
 from etcdpilot.model.last_run import LastRun
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import HostObservation
 from etcdpilot.model.plans import Plan, PlanningInput
-from etcdpilot.model.steps import EnableServices, InstallBinaries, Step, WriteFiles
-from etcdpilot.model.upkeep import StartTimers
+from etcdpilot.model.step_facts import Trait
+from etcdpilot.model.steps import InstallBinaries, Step, WriteFiles
 from etcdpilot.planning.adopted import is_as_found
 from etcdpilot.planning.certificates import operator_due
 from etcdpilot.planning.data import data_refusals, lost_warnings
 from etcdpilot.planning.files import all_changes
+from etcdpilot.planning.general_checks import NOTHING_TO_DO, plan_of
 from etcdpilot.planning.last_runs import behind, files_as_they_were, missing_release_refusals
-from etcdpilot.planning.ownership import ownership_refusals
-from etcdpilot.planning.proof import plan_of
 from etcdpilot.planning.services import enable_steps, start_steps
 from etcdpilot.planning.versions import install_steps
 from etcdpilot.rendering.local_script import programs_in
@@ -35,12 +33,13 @@ def start_plan(inputs: PlanningInput) -> Plan:
     """The steps that start every stopped member that has its data and whose host can be reached;
     none if all run."""
     steps = tuple(starting_steps(inputs))
+    if not steps:
+        return plan_of(inputs, warnings=lost_warnings(inputs), without=NOTHING_TO_DO)
     refusals = (
-        *ownership_refusals(inputs),
         *data_refusals(inputs, formed=True, only_starting=True),
         *missing_release_refusals(inputs),
     )
-    return plan_of(inputs, steps, refusals if steps else (), lost_warnings(inputs))
+    return plan_of(inputs, steps, refusals, lost_warnings(inputs))
 
 
 STARTS_FIRST = (
@@ -144,7 +143,4 @@ def is_needed(file: FileSpec, host: HostObservation) -> bool:
 
 def is_housekeeping(plan: Plan) -> bool:
     """Whether a plan needs no restart, and only finishes what was interrupted."""
-    return not plan.refusals and all(
-        isinstance(each.step, WriteFiles | EnableServices | StartTimers | ResumeFailover)
-        for each in plan.steps
-    )
+    return not plan.refusals and all(Trait.HOUSEKEEPING in each.step.traits for each in plan.steps)

@@ -119,13 +119,6 @@ def using(user: str, inputs: PlanningInput, observed: AuthObservation) -> Iterat
             yield f"the certificate in {client.directory}"
 
 
-def takes_access(step: Step) -> bool:
-    """Whether somebody may read less afterwards."""
-    if isinstance(step, SaveRole | SaveUser):
-        return bool(step.revokes)
-    return isinstance(step, EnableAuthentication | RemoveUser | RemoveRole)
-
-
 # What would lock somebody out
 
 
@@ -239,7 +232,8 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[str]
         names = tuple(user.name for user in wanted.auth.users)
         who = f"the users {listed((ROOT, *names))}" if names else "the user root"
         yield f"From now on, only {who} can use the cluster. All other programs lose their access."
-    if inputs.has_formed and wanted.auth.enabled and any(map(takes_access, steps)):
+    takes_access = any(Trait.TAKES_ACCESS in step.traits for step in steps)
+    if inputs.has_formed and wanted.auth.enabled and takes_access:
         yield (
             "Programs that lose their access still receive changes of the keys that they watch, because etcd checks this only "
             "when a watch begins. To end these watches, run `etcdpilot restart` afterwards."

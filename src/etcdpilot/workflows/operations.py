@@ -133,12 +133,11 @@ async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -
     """The plan that restarts all members, or `only` these, one at a time, except those that this
     run has restarted."""
     from etcdpilot import planning
-    from etcdpilot.model.adoption_steps import MoveIntoService
-    from etcdpilot.model.steps import RestartMember
+    from etcdpilot.model.step_facts import Trait
 
     require_none_begun(context.state)
-    restarted = (step for step in context.done if isinstance(step, RestartMember | MoveIntoService))
-    done = frozenset(step.member for step in restarted)
+    restarted = (step for step in context.done if Trait.RESTARTS in step.traits)
+    done = frozenset(name for step in restarted for name in step.hosts)
     others = context.wanted.names - only if only else frozenset[str]()
     return planning.restart_plan(await look(context, record_identity(context)), done | others)
 

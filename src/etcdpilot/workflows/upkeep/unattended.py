@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.clusterfile import edit as edit_file
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Refused
-from etcdpilot.model.upkeep import CompactHistory, DisarmNoSpace
+from etcdpilot.model.upkeep import CompactHistory
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange, MadeChange, UpkeepPolicy
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning import unfinished
+from etcdpilot.planning.general_checks import plan_of
 from etcdpilot.planning.maintenance import reason_to_wait
-from etcdpilot.planning.proof import plan_of
 from etcdpilot.planning.repairs import (
     find_problems,
     is_still_dead,
@@ -170,9 +170,7 @@ def change_for(change: AutomaticChange) -> Change:
         case Action.NOSPACE:
 
             async def plan(context: ClusterContext) -> Plan:
-                found = await space.make_room(context, up_to=change.revision)
-                is_full = any(isinstance(each.step, DisarmNoSpace) for each in found.steps)
-                return found if is_full else replace(found, steps=(), refusals=())
+                return await space.make_room(context, up_to=change.revision, prove=False)
 
         case Action.LEARNERS:
             return remove_learner(change)
