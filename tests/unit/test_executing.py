@@ -14,7 +14,6 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.cli.pki.rotate_ca import carry_out
 from etcdpilot.cli.plan import make_plan
 from etcdpilot.cli.up import UpOptions, require_same_settings, what_next
 from etcdpilot.clusterfile.edit import set_member
@@ -22,6 +21,7 @@ from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.console.dialog import confirm
 from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.model.errors import (
+    Busy,
     EtcdpilotError,
     HostFailed,
     LockLost,
@@ -44,9 +44,17 @@ from etcdpilot.releases.local_binaries import HERE
 from etcdpilot.state.directory import Identity, StateFolder
 from etcdpilot.state.kept_data import is_being_destroyed, note_destruction
 from etcdpilot.state.restores import note_former, token_hash
-from etcdpilot.workflows import members, opening, operations
+from etcdpilot.workflows import ca_rotation, members, opening, operations
+from etcdpilot.workflows.ca_rotation import CaRotation
 from etcdpilot.workflows.destroy import Destruction, require_all_reached
-from etcdpilot.workflows.execute import Change, CurrentFile, Outcome, execute, require_complete
+from etcdpilot.workflows.execute import (
+    Change,
+    CurrentFile,
+    Goal,
+    Outcome,
+    execute,
+    require_complete,
+)
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.upgrade import upgrade_to
 from tests.unit.clusters import planning_input
@@ -250,30 +258,74 @@ def test_a_new_local_member_gets_the_given_port_and_a_free_one(file: Path) -> No
         assert urls == ("https://127.0.0.1:2500",)
 
 
-async def executed(*_: object) -> SimpleNamespace:
-    return SimpleNamespace(steps=2)
+@pytest.fixture
+def steps_succeed(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def applied(site, agreed, _):
+        site.done.append(STEP)
+        return
+        yield
+
+    async def status(site):
+        return status_with(WELL)
+
+    monkeypatch.setattr(operations, "apply", applied)
+    monkeypatch.setattr("etcdpilot.workflows.execute.status_of_cluster", status)
 
 
-def test_between_the_phases_of_a_ca_rotation_the_message_says_what_clients_need(
-    file: Path,
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.usefixtures("steps_succeed")
+async def test_all_stages_of_a_change_run_under_one_lock(file: Path) -> None:
+    root, locks = file.parent / "state", []
+
+    async def plan(site: ClusterContext) -> Plan:
+        locks.append(site.lock)
+        assert not site.done and site.connection.before_change == site.lock.confirm
+        await site.lock.confirm()
+        return plan_of(WELL, STEP)
+
+    async def then(site: ClusterContext, outcome: Outcome) -> Change:
+        with pytest.raises(Busy, match="two stages"):
+            await execute(file, root, Change("restart"), Agreeing())
+        return Change("two stages", plan=plan, goal=Goal.KEEP_HEALTHY)
+
+    change = Change("two stages", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
+    await execute(file, root, change, Agreeing())
+    assert len(locks) == 2 and locks[0] is locks[1]
+
+
+@pytest.mark.usefixtures("steps_succeed")
+async def test_a_declined_stage_records_nothing(file: Path) -> None:
+    root, text, answers = file.parent / "state", file.read_text(), [True, False]
+
+    def answer(site: ClusterContext) -> None:
+        if not answers.pop(0):
+            raise Refused("no")
+
+    async def plan(site: ClusterContext) -> Plan:
+        return plan_of(WELL, STEP)
+
+    async def then(site: ClusterContext, outcome: Outcome) -> Change:
+        return Change("two stages", plan=planned, edit=edited)
+
+    change = Change("two stages", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
+    with pytest.raises(Refused):
+        await execute(file, root, change, Agreeing(answer))
+    assert not answers and file.read_text() == text and not StateFolder(root).addresses()
+
+
+@pytest.mark.usefixtures("steps_succeed")
+async def test_between_the_phases_of_a_ca_rotation_the_message_says_what_clients_need(
+    file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The user may decline the next question to update the clients first, and must know how to do
-    that."""
-    said: list[str] = []
-    monkeypatch.setattr("etcdpilot.workflows.execute.execute", executed)
-    wanted, _ = opening.interpret(file.read_text(), file)
-    chosen = SelectedCluster(file, wanted, file.parent / "state", ())
-    went_through = carry_out(
-        chosen,
-        "pki rotate-ca",
-        [planned, planned, planned],
-        lambda site, plan: None,
-        False,
-        lambda: said.append("clients") or len(said) < 2,  # type: ignore[func-returns-value]
+    that. If clients need new certificates, the last phase does not follow."""
+    behind, questions = [(), ("patroni",)], []
+    monkeypatch.setattr(CaRotation, "plan_up_to", lambda self, site, phase: planned(site))
+    monkeypatch.setattr(
+        ca_rotation, "progress_of", lambda *_: SimpleNamespace(behind=behind.pop(0))
     )
-    assert said == ["clients", "clients"]
-    assert not went_through  # clients need new certificates before the last phase
+    rotation = CaRotation(show=lambda progress, asks: questions.append(asks))
+    await execute(file, file.parent / "state", rotation.stage(), Agreeing())
+    assert questions == [True, False]
 
 
 def test_questions_are_not_written_to_standard_output(
@@ -412,7 +464,7 @@ async def test_another_change_abandons_a_destroy_that_has_stopped_no_member(
     async def plan(site: ClusterContext) -> Plan:
         return plan_of(start)
 
-    await execute(file, root, Change("restart", plan=plan, completes=False), Agreeing())
+    await execute(file, root, Change("restart", plan=plan, goal=Goal.KEEP_HEALTHY), Agreeing())
     assert is_being_destroyed(root) != is_abandoned
 
 

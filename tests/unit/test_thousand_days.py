@@ -39,7 +39,7 @@ from etcdpilot.planning.starting import is_housekeeping
 from etcdpilot.state.directory import Identity, StateFolder
 from etcdpilot.state.proposals import read_history
 from etcdpilot.workflows import machines, opening, operations
-from etcdpilot.workflows.execute import Change, CurrentFile, require_no_refusals
+from etcdpilot.workflows.execute import Change, CurrentFile, Goal, require_no_refusals
 from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.repairs import repair_problems
 from etcdpilot.workflows.upkeep.unattended import (
@@ -156,7 +156,7 @@ class World:
         self.text = edited
         state.write_deferred()
         await self.follow(plan)
-        if change.completes:
+        if change.goal is Goal.MATCH_FILE:
             self.complete()
             rest = planning.plan(self.site.inputs())
             if is_housekeeping(rest):

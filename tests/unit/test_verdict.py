@@ -12,7 +12,7 @@ from etcdpilot.model.membership import MemberState
 from etcdpilot.planning.verdict import verdict
 from etcdpilot.workflows import execute as executing
 from etcdpilot.workflows import operations
-from etcdpilot.workflows.execute import Change, execute
+from etcdpilot.workflows.execute import Change, Goal, execute
 from tests.unit.test_executing import (
     ONE_DOWN,
     STEP,
@@ -50,10 +50,10 @@ def test_only_the_learner_that_this_change_added_may_wait_for_its_start():
     assert isinstance(verdict(status_with(waiting), plan_of(waiting, STEP), [STEP]), LeftUnhealthy)
 
 
-@pytest.mark.parametrize("completes", [True, False])
+@pytest.mark.parametrize("goal", [Goal.MATCH_FILE, Goal.KEEP_HEALTHY])
 @pytest.mark.parametrize("recovers", [True, False])
 async def test_a_change_fails_if_a_member_stays_down_after_its_last_step(
-    file, completes, recovers, monkeypatch
+    file, goal, recovers, monkeypatch
 ):
     looks = [ONE_DOWN]
 
@@ -72,7 +72,7 @@ async def test_a_change_fails_if_a_member_stays_down_after_its_last_step(
     monkeypatch.setattr(operations, "plan", nothing_left)
     monkeypatch.setattr(executing, "status_of_cluster", status)
     monkeypatch.setattr(executing, "SETTLING_SECONDS", 60 if recovers else 0)
-    change = Change("apply", plan=planned, completes=completes)
+    change = Change("apply", plan=planned, goal=goal)
     running = execute(file, file.parent / "state", change, Agreeing())
     if recovers:
         assert (await running).status.healthy

@@ -59,7 +59,7 @@ def apply(
     PLAN.JSON is a plan from `plan --out` or `upkeep run`. Exactly this plan is carried out. If it
     is out of date, nothing is changed (exit code 4).
     """
-    from etcdpilot.workflows.execute import Change
+    from etcdpilot.workflows.execute import Change, Origin
     from etcdpilot.workflows.plan_files import digests_of_files, require_same_files
 
     expected, proposed, files = read_plan(Path(saved)) if saved is not None else (None, None, {})
@@ -69,7 +69,8 @@ def apply(
     change = Change(
         "apply",
         expected=expected,
-        of_first_release=expected is not None and not files,  # later ones name the cluster file
+        # Plans of later releases name the cluster file.
+        origin=Origin.FIRST_RELEASE if expected is not None and not files else Origin.USER,
         waived=waived(reduced_redundancy=reduced_redundancy),
     )
     chosen = select_cluster(file, state)

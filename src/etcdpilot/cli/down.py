@@ -46,7 +46,7 @@ def down(
 ) -> None:
     """Stop every member. The data is kept. `up` starts the members again."""
     from etcdpilot.workflows import operations
-    from etcdpilot.workflows.execute import Change, execute
+    from etcdpilot.workflows.execute import Change, Goal, execute
 
     chosen = select_cluster(str(LOCAL_FOLDER / name / "cluster.yaml") if name else file, state)
 
@@ -54,7 +54,7 @@ def down(
         if context.wanted.kind is not HostKind.LOCAL:
             confirm_stop(context, meant)
 
-    change = Change("down", plan=operations.stop, completes=False, stops=True)
+    change = Change("down", plan=operations.stop, goal=Goal.STOP)
     nothing = f"No member of {chosen.wanted.name} runs on a host that can be reached."
     if chosen.wanted.kind is HostKind.LOCAL:
         nothing = f"{chosen.wanted.name} is not running."

@@ -361,7 +361,7 @@ def move_leader(
     """Hand the leadership to NAME. Without NAME, any other voter gets it. Does not edit the cluster
     file."""
     from etcdpilot.workflows import operations
-    from etcdpilot.workflows.execute import Change
+    from etcdpilot.workflows.execute import Change, Goal
 
     async def plan(context: ClusterContext) -> Plan:
         if name is not None and name not in context.wanted.names:
@@ -371,6 +371,6 @@ def move_leader(
             )
         return await operations.move_leader(context, name)
 
-    change = Change("member move-leader", plan=plan, completes=False)
+    change = Change("member move-leader", plan=plan, goal=Goal.KEEP_HEALTHY)
     terminal = Terminal(confirm_steps(yes=True), nothing=f"{name} is the leader already.")
     asyncio.run(carry_out_on(choose_cluster(file, state, external), change, terminal))

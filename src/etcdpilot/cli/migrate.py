@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.changes import carry_out
-from etcdpilot.console.dialog import confirm, confirm_steps, format_of
+from etcdpilot.console.dialog import confirm, confirm_steps, format_of, wait_for_answer
 from etcdpilot.console.options import DIFF, EVENTS, YES
 from etcdpilot.console.selecting import NoClusterFile, SelectedCluster, select_cluster, with_file
 from etcdpilot.console.suggestions import say
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.cluster import USUAL_NAME
 from etcdpilot.model.errors import SpecError
-from etcdpilot.state.directory import StateFolder
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.adopting import AdoptionOptions
@@ -84,25 +83,22 @@ def migrate(
     the new members. After that, the old members leave, the leader last. After an interruption, run
     the same command again.
     """
-    from etcdpilot.clusterfile.write import read_hosts
     from etcdpilot.workflows import migrating
     from etcdpilot.workflows.adopting import AdoptionOptions
-    from etcdpilot.workflows.machines import former_machines
 
     asked = AdoptionOptions(source, name, identity, accept_new_host_keys, ca_key, to_leave=True)
     chosen = selected(file, state, asked)
-    question, output = confirm_steps(yes=yes), format_of("", events=events)
-    gone, _ = former_machines(chosen.wanted, StateFolder(chosen.state))  # by an interrupted run
-    carry_out(chosen, migrating.joining(to), question, output)
-    kept = {host.host for host in read_hosts(to)}
-    wanted = select_cluster(str(chosen.file), state).wanted
-    others = migrating.others(wanted, kept)
-    if not yes and not wanted.consumers and others:
-        say(BETWEEN, err=True)
-        confirm("Do all programs use the new members? Then the old ones leave.")
-    carry_out(chosen, migrating.leaving(to), question, output)
-    if any(member.is_static_pod for member in (*gone, *others)):
+    leaves_kubeadm = migrating.leaves_kubeadm(chosen.wanted, chosen.state, to)
+    change = migrating.migration(to, None if yes else wait_for_clients)
+    carry_out(chosen, change, confirm_steps(yes=yes), format_of("", events=events))
+    if leaves_kubeadm:
         click.echo(KUBEADM, err=True)
+
+
+async def wait_for_clients() -> None:
+    say(BETWEEN, err=True)
+    question = "Do all programs use the new members? Then the old ones leave."
+    await wait_for_answer(lambda: confirm(question))
 
 
 def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> SelectedCluster:

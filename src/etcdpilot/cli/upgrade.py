@@ -37,7 +37,7 @@ def upgrade(
     between, they are installed first, each with its own plan.
     """
     from etcdpilot.model.versions import Version
-    from etcdpilot.workflows.upgrade import upgrade_to, upgrades
+    from etcdpilot.workflows.upgrade import upgrade_through, upgrades
 
     chosen = select_cluster(file, state)
     version = complete_release(version, chosen.wanted, etcd_dir)
@@ -51,14 +51,7 @@ def upgrade(
             f"etcd {chosen.wanted.version} cannot be upgraded to {version} in one step. "
             f"The members go to {first} first, then to {', then to '.join(others)}.{asks}\n"
         )
-    for each in way:
-        carry_out(
-            chosen,
-            upgrade_to(str(each), etcd_dir),
-            question,
-            format_of("", events=events),
-            skip_empty=each != way[-1],
-        )
+    carry_out(chosen, upgrade_through(way, etcd_dir), question, format_of("", events=events))
 
 
 def complete_release(text: str, wanted: ClusterSpec, directory: str | None) -> str:

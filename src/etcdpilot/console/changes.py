@@ -46,19 +46,14 @@ def state_without_lock(chosen: SelectedCluster, *, is_saved: bool = False) -> St
 
 
 def carry_out(
-    chosen: SelectedCluster,
-    change: Change,
-    question: Question,
-    output: Format,
-    *,
-    skip_empty: bool = False,
+    chosen: SelectedCluster, change: Change, question: Question, output: Format
 ) -> Outcome:
     """Carry out a change after which the cluster matches its file, and print its new state."""
     from etcdpilot.workflows.execute import execute, require_complete
 
-    terminal = Terminal(question, output, skip_empty=skip_empty)
-    outcome = asyncio.run(execute(chosen.file, chosen.state, change, terminal))
-    if output is Format.TEXT and outcome.steps:
+    def show(outcome: Outcome) -> None:
+        if output is not Format.TEXT or not outcome.steps:
+            return
         if outcome.status is not None:
             click.echo(status.summary(outcome.status))
         if outcome.edited:
@@ -67,6 +62,9 @@ def carry_out(
             say(plans.built_text(outcome.wanted, chosen.state))
         elif not outcome.wanted.consumers and outcome.first.new_client_urls:
             say(plans.CLIENTS_NEED_URLS)
+
+    terminal = Terminal(question, output)
+    outcome = asyncio.run(execute(chosen.file, chosen.state, change, terminal, show))
     require_complete(outcome)
     return outcome
 
@@ -114,9 +112,9 @@ def maintain(
     edit: Edit | None = None,
 ) -> None:
     """Carry out a plan that does not come from the cluster file, and show the cluster's health."""
-    from etcdpilot.workflows.execute import Change
+    from etcdpilot.workflows.execute import Change, Goal
 
-    change = Change(command, plan=plan, edit=edit, completes=False)
+    change = Change(command, plan=plan, edit=edit, goal=Goal.KEEP_HEALTHY)
     carry_out_anywhere(chosen, change, yes=yes, events=events, nothing=nothing)
 
 

@@ -62,9 +62,7 @@ class Terminal:
         return plans.agreement_text(plan, details=self.details)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
-        Terminal.is_asking = True  # until there is an answer: Ctrl-C ends the program
-        await ask_in_own_thread(lambda: self.question(context, plan))
-        Terminal.is_asking = False
+        await wait_for_answer(lambda: self.question(context, plan))
 
     def show_event(self, event: Event) -> None:
         with ignoring_closed_output():
@@ -76,6 +74,13 @@ class Terminal:
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """`cli.main` raises it when the command has done and printed everything else."""
         click.get_current_context().obj["unhealthy"] = unhealthy
+
+
+async def wait_for_answer(question: Callable[[], None]) -> None:
+    """Ask while the lock on the hosts is renewed."""
+    Terminal.is_asking = True  # until there is an answer: Ctrl-C ends the program
+    await ask_in_own_thread(question)
+    Terminal.is_asking = False
 
 
 DETAILS = "etcdpilot.details"

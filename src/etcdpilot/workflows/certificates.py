@@ -1,13 +1,12 @@
-"""Report, renew, rotate and rescue certificates, and issue them to clients."""
+"""Report, renew and rescue certificates, and issue them to clients."""
 
 from __future__ import annotations
 
-from contextlib import suppress
-from dataclasses import replace
+from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.errors import Busy
-from etcdpilot.model.rotation import RotationPhase
+from etcdpilot.model.certificate_steps import IssueOperatorCertificate
 from etcdpilot.observing.recorded_state import remember, remember_identity
 from etcdpilot.workflows import opening
 from etcdpilot.workflows.opening import ClusterContext
@@ -20,6 +19,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.recorded_state import IssuedClient
     from etcdpilot.observing.clock import Clock
     from etcdpilot.state.directory import StateFolder
+    from etcdpilot.workflows.execute import Change, NextStage, Outcome
 
 
 async def report(context: ClusterContext) -> CertificateReport:
@@ -64,44 +64,31 @@ async def renew_due(context: ClusterContext) -> Plan:
     return due_renewals_plan(await opening.look_at_whole_cluster(context), clients)
 
 
-async def rotate(
-    context: ClusterContext,
-    until: RotationPhase = RotationPhase.DONE,
-    *,
-    again: bool = False,
-    allow_client_lockout: bool = False,
-) -> Plan:
-    """The plan of a rotation up to a phase, or the rest of an interrupted one."""
-    from etcdpilot.applying.clients import clients_here
-    from etcdpilot.planning.rotation import rotation_plan
+def rescue(*, new_authority: bool) -> Change:
+    """Repair a cluster whose certificates have expired, or whose CA keys are lost.
 
-    inputs = await opening.look_at_whole_cluster(context)
-    # The record is written first. After an interruption, the old certificate may still be there.
-    clients = tuple(
-        replace(client, authority_key_id=facts.authority_key_id or "")
-        for client, facts in clients_here(context.state.root)
-    )
-    return rotation_plan(
-        inputs, until, clients, again=again, allow_client_lockout=allow_client_lockout
-    )
+    If the operator's certificate has expired, a first stage renews only that: with a valid one, the
+    cluster may turn out to be healthy. The consumers follow once the members answer.
+    """
 
+    def stage(*, new_authority: bool = False, then: NextStage | None = None) -> Change:
+        from etcdpilot.workflows.execute import Change, Goal  # not for `pki status`
 
-def clients_to_renew(
-    wanted: ClusterSpec, state: StateFolder, clock: Clock
-) -> tuple[IssuedClient, ...]:
-    """Clients that need new certificates before the rotation can remove the old authority."""
-    from etcdpilot.planning.rotation import clients_of_old_authority
+        plan = partial(plan_rescue, new_authority=new_authority)
+        return Change("pki rescue", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
 
-    identity, rotation = state.identity(), state.rotation()
-    if identity is None or rotation is None or rotation.phase is not RotationPhase.ISSUING:
-        return ()
-    recorded = remember(state, identity)
-    return clients_of_old_authority(wanted, recorded, recorded.clients, clock.now())
+    async def members(context: ClusterContext, before: Outcome) -> Change | None:
+        if [type(step) for step in context.done] == [IssueOperatorCertificate]:
+            return stage(then=consumers)
+        return await consumers(context, before)
+
+    async def consumers(context: ClusterContext, before: Outcome) -> Change | None:
+        return stage() if before.steps and context.wanted.consumers else None
+
+    return stage(new_authority=new_authority, then=members)
 
 
-async def rescue(context: ClusterContext, *, new_authority: bool) -> Plan:
-    """The plan that repairs a cluster whose certificates have expired, or whose CA keys are
-    lost."""
+async def plan_rescue(context: ClusterContext, *, new_authority: bool) -> Plan:
     from etcdpilot.planning.rescue import rescue_plan
 
     await recover_identity(context)
@@ -123,16 +110,6 @@ async def recover_identity(context: ClusterContext) -> None:
     inputs = await opening.look(context, remember_identity(context.identity))
     if found := identity_of_hosts(context.wanted, inputs.observed):
         context.state.write_identity(found)
-
-
-def clients_were_told(state: StateFolder, clock: Clock) -> None:
-    """Record that the user knows about the client certificates that a rotation has renewed. If
-    another command has the lock, the next `rotate-ca --yes` tells about them once more."""
-    from etcdpilot.state.clients import note_announced
-    from etcdpilot.state.lock import locked
-
-    with suppress(Busy), locked(state, "pki rotate-ca", clock.now()):
-        note_announced(state.root)
 
 
 def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:
@@ -163,3 +140,16 @@ def issue_client(
         words = f"issue a client certificate {options.name} for {issued.common_name}, {issued.fingerprint}"
         Journal(state.journal, run="client", by=user()).write("done", words, clock.now())
     return issued
+
+
+def with_new_certificates(clients: Sequence[IssuedClient]) -> list[str]:
+    return [
+        "New certificates were written into these directories. If a program runs on another machine, copy its files there:",
+        *(f"    {client.name}: {client.directory}" for client in clients),
+    ]
+
+
+RESTART = (
+    "Patroni reads its certificate files again by itself. Restart kube-apiserver, flannel, CoreDNS, and other programs that "
+    "read them only when they start.",
+)

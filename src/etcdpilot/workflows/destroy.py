@@ -36,7 +36,7 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.maintenance import only_run
 from etcdpilot.state.restores import read_former
 from etcdpilot.workflows import opening
-from etcdpilot.workflows.execute import Change, Dialog, execute
+from etcdpilot.workflows.execute import Agreement, Change, Dialog, Goal, execute
 from etcdpilot.workflows.machines import left_machines
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.recovering import require_known
@@ -112,10 +112,8 @@ async def destroy(
         plan=destruction.plan,
         lost=gone,
         record=begin,
-        asks_once=True,
-        asks_always=known,
-        completes=False,
-        stops=True,
+        goal=Goal.STOP,
+        agreement=Agreement.GOAL_AND_SEQUEL if known else Agreement.GOAL,
     )
     outcome = await execute(path, root, change, dialog)
     require_all_reached(destruction.not_reached, only_host)

@@ -4,13 +4,17 @@
 writes the file, carries out the steps, and plans again if the cluster changed in the meantime. At
 the end it judges the cluster's health.
 Until the user has agreed, the cluster file, the state directory and the hosts stay as they were.
+
+A change may have further stages (`Change.then`). Each is planned from a new look at the cluster,
+and all of them run under the same lock.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import aclosing, suppress
+from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import replace
+from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
@@ -45,6 +49,7 @@ from etcdpilot.workflows.status import status_of_cluster
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.model.errors import Problem
     from etcdpilot.model.status import Status
 
 # plans that are made when the cluster keeps changing, for example because members are starting
@@ -73,6 +78,31 @@ class CurrentFile:
 
 Planner = Callable[[ClusterContext], Awaitable[Plan]]
 Edit = Callable[[CurrentFile], Awaitable[str]]
+NextStage = Callable[[ClusterContext, "Outcome"], Awaitable["Change | None"]]
+
+
+class Goal(Enum):
+    """What is true after a change, and is therefore checked at its end."""
+
+    MATCH_FILE = auto()  # the cluster is healthy, and as its file says
+    KEEP_HEALTHY = auto()  # it is healthy; what else its file asks for is left to `apply`
+    STOP = auto()  # its members are stopped, so their health is not judged
+
+
+class Agreement(Enum):
+    """What the user agrees to."""
+
+    STEPS = auto()  # a new plan with other steps needs a new answer
+    GOAL = auto()  # one answer is enough, however the steps change
+    GOAL_AND_SEQUEL = auto()  # also asked without steps, because the command does more afterwards
+
+
+class Origin(Enum):
+    """Where a change comes from."""
+
+    USER = auto()
+    UPKEEP = auto()  # the journal names `upkeep run` instead of a user
+    FIRST_RELEASE = auto()  # a plan that it has saved: the cluster file is read as it read it
 
 
 def record_nothing(context: ClusterContext) -> None:
@@ -81,23 +111,21 @@ def record_nothing(context: ClusterContext) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What a user wants to be changed."""
+    """What a user wants to be changed. `then` is called when its steps are done, and returns the
+    next stage, if there is one. The locks are taken for `command` and `lost` of the first."""
 
     command: str  # as typed, without options: "member remove etcd-2"
     plan: Planner = operations.plan
     edit: Edit | None = None  # of the cluster file; returns its new text
     expected: Plan | None = None  # a saved plan: exactly this is carried out, or nothing
-    of_first_release: bool = False  # which has saved that plan
     waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
     lost: frozenset[str] = frozenset()  # members whose machines are gone for good
-    record: Callable[[ClusterContext], None] = (
-        record_nothing  # written after the user has agreed, before the first step
-    )
-    asks_once: bool = False  # the user agrees to the goal, however the steps change
-    asks_always: bool = False  # also if there are no steps, because something else follows
-    completes: bool = True  # whether the cluster is as its file says afterwards
-    stops: bool = False  # its purpose is to stop members, so their health is not judged
-    automatic: bool = False  # by `upkeep run`, which the journal then names instead of a user
+    # called after the user has agreed, before the first step
+    record: Callable[[ClusterContext], None] = record_nothing
+    goal: Goal = Goal.MATCH_FILE
+    agreement: Agreement = Agreement.STEPS
+    origin: Origin = Origin.USER
+    then: NextStage | None = None
 
 
 class Dialog(Protocol):
@@ -129,62 +157,121 @@ class Outcome:
     edited: bool = False
 
 
-async def execute(path: Path, root: Path, change: Change, dialog: Dialog) -> Outcome:
-    """Change the cluster of the file at `path`, whose state directory is `root`.
+async def execute(
+    path: Path,
+    root: Path,
+    change: Change,
+    dialog: Dialog,
+    show_outcome: Callable[[Outcome], None] = lambda outcome: None,
+) -> Outcome:
+    """Change the cluster of the file at `path`, whose state directory is `root`. `show_outcome` is
+    called after each stage. Returns the outcome of the last one.
 
     Raises Refused if another controller is at work, if the plan is not safe, or if the user
     declines; StalePlanError if the cluster or its file keep changing; HostFailed and ClusterFailed
     if a step fails, or the cluster is worse off than planned. Running it again continues.
     """
     state, clock = StateFolder(root), SystemClock()
-    with (
-        locked(state, change.command, clock.now()),
-        recorded(state, change.command, clock.now) as record,
-    ):
-        state.defer_records()
-        text = read_text(path)
-        wanted, warnings = opening.interpret(text, path)
-        edited = text
-        if change.edit is not None:
-            edited = await change.edit(CurrentFile(path, text, wanted, state))
-            wanted, warnings = opening.interpret(edited, path)
-        if change.of_first_release:
-            wanted = first_release.as_it_read(wanted)
-        async with (
-            opening.open_cluster(wanted, state, warnings) as context,
-            hosts_locked(context, change.command, without=change.lost),
-        ):
-            context.waived, context.automatic = change.waived, change.automatic
-
-            async def agreed(plan: Plan) -> None:
-                if context.lock is not None and (plan.steps or edited != text):
-                    await context.lock.require()  # it may have been lost while the user was asked
-                if edited != text:
-                    await operations.prepare(context, plan)
-                replace_text(path, text, edited)
-                state.write_deferred()
-                if plan.start.quorum.is_complete:
-                    # An earlier `destroy` has stopped no member. If this is another one, its
-                    # `record` notes that it has begun.
-                    forget_destruction(root)
-
-            first, last = await carry_out(
-                context, change, dialog, agreed, record, edits=edited != text
+    async with AsyncExitStack() as held:
+        held.enter_context(locked(state, change.command, clock.now()))
+        record = held.enter_context(recorded(state, change.command, clock.now))
+        file = await read_and_edit(path, state, change)
+        context = await held.enter_async_context(
+            opening.open_cluster(file.wanted, state, file.warnings)
+        )
+        await held.enter_async_context(hosts_locked(context, change.command, without=change.lost))
+        steps = 0
+        while True:
+            # "Nothing to do" is only said if it is true of all stages.
+            shows_empty = change.then is None and not steps
+            outcome = await run_stage(context, file, change, dialog, record, shows_empty)
+            steps += outcome.steps
+            show_outcome(outcome)
+            if change.then is None:
+                return outcome
+            if change.goal is Goal.MATCH_FILE:
+                require_complete(outcome)
+            following = await change.then(context, outcome)
+            if following is None:
+                if not steps:
+                    dialog.show_plan(outcome.last)
+                return outcome
+            change, file = following, await read_and_edit(path, state, following)
+            context = await held.enter_async_context(
+                opening.open_again(context, file.wanted, file.warnings)
             )
-            steps = len(context.done)
-            status: Status | None
-            if not change.completes:
-                status = await judge(context, last, dialog) if steps and not change.stops else None
-                return Outcome(wanted, first, last, steps, status, edited=edited != text)
-            remaining = await complete(context, first, dialog, record)
-            if remaining is None and not unfinished(wanted, last):
-                note_machines(context.wanted, state, context.hosts.not_reached)
-                forget_replaced(path, edited, wanted)
-            if steps:
-                status = await judge(context, last, dialog, is_final=remaining is None)
-            else:
-                status = await status_of_cluster(context)
-            return Outcome(wanted, first, last, steps, status, remaining, edited != text)
+
+
+@dataclass(frozen=True, slots=True)
+class EditedFile:
+    """The cluster file as it was read, and as a stage wants it to be. It is not written yet."""
+
+    path: Path
+    before: str
+    text: str
+    wanted: ClusterSpec
+    warnings: tuple[Problem, ...]
+
+    @property
+    def differs(self) -> bool:
+        return self.text != self.before
+
+
+async def read_and_edit(path: Path, state: StateFolder, change: Change) -> EditedFile:
+    """Begin a stage. Until the user has agreed to it, records are kept in memory."""
+    state.defer_records()
+    before = text = read_text(path)
+    wanted, warnings = opening.interpret(text, path)
+    if change.edit is not None:
+        text = await change.edit(CurrentFile(path, before, wanted, state))
+        wanted, warnings = opening.interpret(text, path)
+    if change.origin is Origin.FIRST_RELEASE:
+        wanted = first_release.as_it_read(wanted)
+    return EditedFile(path, before, text, wanted, warnings)
+
+
+async def run_stage(
+    context: ClusterContext,
+    file: EditedFile,
+    change: Change,
+    dialog: Dialog,
+    record: RunRecord,
+    shows_empty: bool,
+) -> Outcome:
+    """Take the steps of one stage, and check that its goal is reached."""
+    state, wanted = context.state, file.wanted
+    context.waived, context.automatic = change.waived, change.origin is Origin.UPKEEP
+
+    async def agreed(plan: Plan) -> None:
+        if context.lock is not None and (plan.steps or file.differs):
+            await context.lock.require()  # it may have been lost while the user was asked
+        if file.differs:
+            await operations.prepare(context, plan)
+        replace_text(file.path, file.before, file.text)
+        state.write_deferred()
+        if plan.start.quorum.is_complete:
+            # An earlier `destroy` has stopped no member. If this is another one, its `record` notes
+            # that it has begun.
+            forget_destruction(state.root)
+
+    first, last = await follow_plans(
+        context, change, dialog, agreed, record, edits=file.differs, shows_empty=shows_empty
+    )
+    steps = len(context.done)
+    status: Status | None
+    if change.goal is not Goal.MATCH_FILE:
+        is_judged = steps and change.goal is Goal.KEEP_HEALTHY
+        status = await judge(context, last, dialog) if is_judged else None
+        return Outcome(wanted, first, last, steps, status, edited=file.differs)
+    remaining = await complete(context, first, dialog, record)
+    if remaining is None and not unfinished(wanted, last):
+        note_machines(context.wanted, state, context.hosts.not_reached)
+        forget_replaced(file.path, file.text, wanted)
+    if steps:
+        status = await judge(context, last, dialog, is_final=remaining is None)
+    else:
+        status = await status_of_cluster(context)
+    return Outcome(wanted, first, last, steps, status, remaining, file.differs)
 
 
 async def edit_file(path: Path, root: Path, command: str, edit: Edit) -> bool:
@@ -201,6 +288,7 @@ async def execute_external(
     config: ClientConfig, name: str, root: Path | None, change: Change, dialog: Dialog
 ) -> Outcome:
     """The same for an external cluster, which has no desired state in a cluster file."""
+    assert change.then is None
 
     async def plan(context: ClusterContext) -> Plan:
         return without_hosts(await change.plan(context))
@@ -213,7 +301,7 @@ async def execute_external(
         ):
             state.defer_records()
             async with hosts_locked(context, change.command):
-                context.waived, context.automatic = change.waived, change.automatic
+                context.waived, context.automatic = change.waived, change.origin is Origin.UPKEEP
 
                 async def agreed(plan: Plan) -> None:
                     if context.lock is not None and plan.steps:
@@ -221,14 +309,18 @@ async def execute_external(
                     state.write_deferred()
 
                 planned = replace(change, plan=plan)
-                first, last = await carry_out(context, planned, dialog, agreed, record, edits=False)
+                first, last = await follow_plans(
+                    context, planned, dialog, agreed, record, edits=False
+                )
                 steps = len(context.done)
                 forget_removed(context)
                 status: Status | None
                 if steps:
                     status = await judge(context, last, dialog)
                 else:
-                    status = await status_of_cluster(context) if change.completes else None
+                    status = (
+                        await status_of_cluster(context) if change.goal is Goal.MATCH_FILE else None
+                    )
                 return Outcome(context.wanted, first, last, steps, status)
 
 
@@ -264,7 +356,7 @@ def forget_removed(context: ClusterContext) -> None:
     context.wanted = replace(context.wanted, members=members)
 
 
-async def carry_out(
+async def follow_plans(
     context: ClusterContext,
     change: Change,
     dialog: Dialog,
@@ -272,6 +364,7 @@ async def carry_out(
     record: RunRecord,
     *,
     edits: bool,
+    shows_empty: bool = True,
 ) -> tuple[Plan, Plan]:
     """Plan, ask and apply until nothing is left to do; returns the first plan and the last one."""
     first: Plan | None = None
@@ -281,12 +374,14 @@ async def carry_out(
         first = first or plan
         if change.expected is not None and accepted is None:
             require_the_same(first_release.with_present_guard(change.expected), plan)
-        new = accepted is None or not (change.asks_once or is_covered(plan, accepted))
-        if new or plan.refusals:
+        new = accepted is None or (
+            change.agreement is Agreement.STEPS and not is_covered(plan, accepted)
+        )
+        if (new or plan.refusals) and (shows_empty or not plan.changes_nothing):
             dialog.show_plan(plan)
         require_no_refusals(plan)
         if new:
-            if plan.steps or edits or change.asks_always:
+            if plan.steps or edits or change.agreement is Agreement.GOAL_AND_SEQUEL:
                 await dialog.ask(context, plan)
             if accepted is None:
                 await agreed(plan)

@@ -1,30 +1,36 @@
 """Moves a running cluster to other machines: first all new members join, then the others leave.
 
-Each half edits the cluster file and carries it out, so the same command continues after an
+Each stage edits the cluster file and carries it out, so the same command continues after an
 interruption.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from etcdpilot.clusterfile.edit import add_member, remove_member
 from etcdpilot.clusterfile.write import HostArgument, read_hosts
 from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.errors import SpecError
-from etcdpilot.workflows.execute import Change, CurrentFile
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.execute import Change, CurrentFile, Outcome
+from etcdpilot.workflows.machines import former_machines
+from etcdpilot.workflows.opening import ClusterContext
 
 COMMAND = "migrate"
 NUMBERED = re.compile(r"(.*?)(\d+)")
 
 
-def joining(to: Sequence[str]) -> Change:
-    """A new member on each of these hosts that has none."""
+def migration(to: Sequence[str], wait_for_clients: Callable[[], Awaitable[None]] | None) -> Change:
+    """`wait_for_clients` returns when the user has switched the clients to the new members. It is
+    not needed for consumers, which the first stage switches."""
     hosts = read_hosts(to)
+    kept = {host.host for host in hosts}
 
-    async def edit(file: CurrentFile) -> str:
+    async def add_new(file: CurrentFile) -> str:
         require_hosts(file.wanted)
         text, names = file.text, list(file.wanted.names)
         for host in hosts:
@@ -35,20 +41,25 @@ def joining(to: Sequence[str]) -> Change:
             text = add_member(text, entry(name, host), **file.place)
         return text
 
-    return Change(COMMAND, edit=edit)
-
-
-def leaving(to: Sequence[str]) -> Change:
-    """Every member on another host leaves, the leader last."""
-    kept = {host.host for host in read_hosts(to)}
-
-    async def edit(file: CurrentFile) -> str:
+    async def remove_old(file: CurrentFile) -> str:
         text = file.text
         for member in others(file.wanted, kept):
             text = remove_member(text, member.name, **file.place)
         return text
 
-    return Change(COMMAND, edit=edit)
+    async def leave(context: ClusterContext, joined: Outcome) -> Change:
+        if wait_for_clients and not joined.wanted.consumers and others(joined.wanted, kept):
+            await wait_for_clients()
+        return Change(COMMAND, edit=remove_old)
+
+    return Change(COMMAND, edit=add_new, then=leave)
+
+
+def leaves_kubeadm(wanted: ClusterSpec, root: Path, to: Sequence[str]) -> bool:
+    """Whether a static pod leaves. An interrupted run may have removed it from the file already."""
+    gone, _ = former_machines(wanted, StateFolder(root))
+    leaving = others(wanted, {host.host for host in read_hosts(to)})
+    return any(member.is_static_pod for member in (*gone, *leaving))
 
 
 def others(wanted: ClusterSpec, kept: Collection[str]) -> tuple[MemberSpec, ...]:

@@ -89,36 +89,51 @@ async def open_cluster(
 ) -> AsyncIterator[ClusterContext]:
     """Closes all connections at the end."""
     state = StateFolder(state) if isinstance(state, Path) else state
-    former, before = former_machines(wanted, state)
-    wanted = with_kept_timers(replace(wanted, former=former, before=before), state)
     hosts = hosts_of(wanted)
     try:
-        written = await with_addresses_read(wanted, state, hosts)
-        hosts.wanted = wanted = with_settled(written, state.bootstrap())
-        if wanted.adopted is not None and state.identity() is None:
-            from etcdpilot.workflows.adopted_state import fill_state
-
-            await fill_state(wanted, state, hosts)
-            state.write_machines([document_of(member) for member in wanted.members])
-        elif wanted.tls.installed:
-            from etcdpilot.workflows.adopted_state import renew_copy
-
-            await renew_copy(wanted, state, hosts)
-        await open_tunnels(hosts)
-        context = ClusterContext(
-            wanted,
-            state,
-            hosts,
-            open_connection(wanted, state, hosts.tunnels),
-            warnings=warnings,
-            written=written,
-        )
-        try:
+        async with open_through(hosts, wanted, state, warnings) as context:
             yield context
-        finally:
-            await context.connection.close()
     finally:
         await hosts.close()
+
+
+@asynccontextmanager
+async def open_again(
+    before: ClusterContext, wanted: ClusterSpec, warnings: tuple[Problem, ...]
+) -> AsyncIterator[ClusterContext]:
+    """The cluster for the next stage of a change. It keeps the connections to the hosts, and with
+    them their lock."""
+    await before.connection.close()
+    async with open_through(before.hosts, wanted, before.state, warnings) as context:
+        context.lock = before.lock
+        context.connection.before_change = before.lock.confirm if before.lock else None
+        yield context
+
+
+@asynccontextmanager
+async def open_through(
+    hosts: ClusterHosts, wanted: ClusterSpec, state: StateFolder, warnings: tuple[Problem, ...]
+) -> AsyncIterator[ClusterContext]:
+    former, before = former_machines(wanted, state)
+    hosts.wanted = wanted = with_kept_timers(replace(wanted, former=former, before=before), state)
+    written = await with_addresses_read(wanted, state, hosts)
+    hosts.wanted = wanted = with_settled(written, state.bootstrap())
+    if wanted.adopted is not None and state.identity() is None:
+        from etcdpilot.workflows.adopted_state import fill_state
+
+        await fill_state(wanted, state, hosts)
+        state.write_machines([document_of(member) for member in wanted.members])
+    elif wanted.tls.installed:
+        from etcdpilot.workflows.adopted_state import renew_copy
+
+        await renew_copy(wanted, state, hosts)
+    await open_tunnels(hosts)
+    connection = open_connection(wanted, state, hosts.tunnels)
+    context = ClusterContext(wanted, state, hosts, connection, warnings=warnings, written=written)
+    try:
+        yield context
+    finally:
+        await context.connection.close()
 
 
 @asynccontextmanager

@@ -11,7 +11,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.observing.restoring import Terms, judged_source
 from etcdpilot.state.restores import begun, keep_fetched, unfinished, write_restore
 from etcdpilot.workflows import recovering
-from etcdpilot.workflows.execute import Change, Planner
+from etcdpilot.workflows.execute import Agreement, Change, Goal, Planner
 from etcdpilot.workflows.recovering import RestoreOptions
 from etcdpilot.workflows.revisions import present_floor
 
@@ -163,6 +163,6 @@ def change_of(
         plan=plan,
         record=record,
         lost=frozenset(options.lost),
-        completes=False,
-        asks_once=True,
+        goal=Goal.KEEP_HEALTHY,
+        agreement=Agreement.GOAL,
     )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.clusterfile.edit import set_option, set_source_directory, set_version
@@ -15,7 +17,8 @@ from etcdpilot.model.v2_api import ENABLE_V2, loses_v2
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.versions import good, releases_on_the_way
 from etcdpilot.releases.local_binaries import HERE, is_own_choice
-from etcdpilot.workflows.execute import Change, CurrentFile
+from etcdpilot.workflows.execute import Change, CurrentFile, Outcome
+from etcdpilot.workflows.opening import ClusterContext
 
 
 def upgrades(wanted: ClusterSpec, target: Version, directory: str | None) -> tuple[Version, ...]:
@@ -33,6 +36,17 @@ def upgrades(wanted: ClusterSpec, target: Version, directory: str | None) -> tup
     # It may be a release on the way whose upgrade was interrupted.
     may_be_unfinished = now.line < target.line and now == good(*now.line)
     return (now, *way) if may_be_unfinished else way
+
+
+def upgrade_through(way: Sequence[Version], directory: str | None) -> Change:
+    """One stage for each release."""
+    first, *later = way
+
+    async def next_release(context: ClusterContext, outcome: Outcome) -> Change:
+        return upgrade_through(later, directory)
+
+    stage = upgrade_to(str(first), directory)
+    return replace(stage, command=f"upgrade {way[-1]}", then=next_release if later else None)
 
 
 def upgrade_to(version: str, directory: str | None) -> Change:

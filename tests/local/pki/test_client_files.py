@@ -18,7 +18,7 @@ from etcdpilot.applying.certificates import make_missing
 from etcdpilot.applying.client_files import clients_to_follow
 from etcdpilot.applying.clients import ClientOptions, issue_client, renew_clients
 from etcdpilot.applying.rotation import noted
-from etcdpilot.cli.pki.rotate_ca import trust_lines
+from etcdpilot.cli.pki.rotate_ca import trust_line
 from etcdpilot.files.writing import Owner, find_owner
 from etcdpilot.model.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.cluster import ClusterSpec
@@ -30,6 +30,7 @@ from etcdpilot.observing.recorded_state import remember
 from etcdpilot.pki.reading import read_certificate
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import Identity, StateFolder
+from etcdpilot.workflows.ca_rotation import trust_of_clients
 from tests.accepted_certificates import CLIENT, PEER, old_authorities
 from tests.unit.clusters import cluster
 
@@ -202,7 +203,7 @@ def test_a_ca_file_that_also_contains_other_authorities_is_not_overwritten(
     noted(AdvanceCaRotation((CLIENT, PEER), RotationPhase.TRUSTING), WANTED, state, NOW)
     assert own.read_bytes() == mixed
     assert [client.name for client in clients_to_follow(state)] == ["patroni"]
-    assert "Keep them" in trust_lines(state)[0]
+    assert "Keep them" in trust_line(trust_of_clients(state)[0])
     own.write_bytes(other.client_ca.read_bytes() + state.client_ca.read_bytes())
     assert clients_to_follow(state) == ()
 

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.pki.rotate_ca import RESTART, carry_out, with_new_certificates
 from etcdpilot.console.dialog import (
+    Terminal,
     confirm_steps,
+    format_of,
 )
 from etcdpilot.console.options import DIFF, EVENTS, YES
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
@@ -36,10 +38,13 @@ def renew(file: str | None, state: str | None, output: str, yes: bool, events: b
     """
     from etcdpilot.state.clients import issued_clients
     from etcdpilot.workflows import certificates
+    from etcdpilot.workflows.execute import Change, Goal, execute
 
     chosen, events = select_cluster(file, state), events or output == "json"
     before = issued_clients(chosen.state)
-    carry_out(chosen, "pki renew", [certificates.renew], confirm_steps(yes=yes), events)
+    change = Change("pki renew", plan=certificates.renew, goal=Goal.KEEP_HEALTHY)
+    terminal = Terminal(confirm_steps(yes=yes), format_of("", events=events))
+    asyncio.run(execute(chosen.file, chosen.state, change, terminal))
     if not events:
         say(renewed_text(chosen, before))
 
@@ -59,6 +64,7 @@ def renewed_text(chosen: SelectedCluster, before: Sequence[IssuedClient]) -> str
     were not renewed because their files are not here."""
     from etcdpilot.observing.recorded_state import operator
     from etcdpilot.state.directory import StateFolder
+    from etcdpilot.workflows.certificates import RESTART, with_new_certificates
 
     lines = []
     if (own := operator(StateFolder(chosen.state))) is not None:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.pki.rotate_ca import carry_out
 from etcdpilot.console.dialog import (
+    Terminal,
     confirm,
     confirm_name,
     confirm_steps,
+    format_of,
 )
 from etcdpilot.console.options import DIFF, EVENTS, YES
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
@@ -57,15 +59,10 @@ def rescue(
     certificates and starts the members together. The data is not touched. Then the programs that
     the cluster file lists under `consumers` get new certificates."""
     from etcdpilot.workflows import certificates
+    from etcdpilot.workflows.execute import execute
 
     events = events or output == "json"
     chosen = select_cluster(file, state)
-
-    async def plan_rescue(context: ClusterContext) -> Plan:
-        return await certificates.rescue(context, new_authority=new_ca)
-
-    async def plan_rest(context: ClusterContext) -> Plan:
-        return await certificates.rescue(context, new_authority=False)
 
     def ask(context: ClusterContext, plan: Plan) -> None:
         if all(isinstance(each.step, UpdateConsumer) for each in plan.steps):
@@ -73,10 +70,9 @@ def rescue(
             return
         ask_for_rescue(context, lost=certificates.is_lost(context), yes=yes, meant=meant)
 
-    # If the operator's certificate has expired, the first plan renews only that. With a valid one,
-    # the cluster may turn out to be healthy. The listed programs follow once the members answer.
-    planners = [plan_rescue, plan_rest, *([plan_rest] if chosen.wanted.consumers else [])]
-    carry_out(chosen, "pki rescue", planners, ask, events)
+    terminal = Terminal(ask, format_of("", events=events))
+    change = certificates.rescue(new_authority=new_ca)
+    asyncio.run(execute(chosen.file, chosen.state, change, terminal))
     if not events:
         say(rescued_text(chosen, new_ca=new_ca))
 

@@ -183,7 +183,7 @@ async def change_for(action: Action, cluster: WatchedCluster) -> AsyncIterator[C
 
 def simple_change(action: Action) -> Change:
     from etcdpilot.workflows import members
-    from etcdpilot.workflows.execute import Change
+    from etcdpilot.workflows.execute import Change, Goal
     from etcdpilot.workflows.upgrade import upgrade_to
 
     match action.do:
@@ -196,12 +196,13 @@ def simple_change(action: Action) -> Change:
         case "upgrade":
             return upgrade_to(action.version, action.directory or None)
         case _:  # they leave the cluster file as it is
-            return Change(action.words, planner_of(action), completes=False)
+            return Change(action.words, planner_of(action), goal=Goal.KEEP_HEALTHY)
 
 
 def planner_of(action: Action) -> Planner:
     from etcdpilot.planning.space import Worth
     from etcdpilot.workflows import certificates, operations, space
+    from etcdpilot.workflows.ca_rotation import CaRotation
 
     names = frozenset(action.names)
 
@@ -219,7 +220,7 @@ def planner_of(action: Action) -> Planner:
             case _:
                 if action.phase not in PHASES:
                     raise SpecError(f"There is no phase {action.phase!r}.")
-                return await certificates.rotate(context, PHASES[action.phase])
+                return await CaRotation().plan_up_to(context, PHASES[action.phase])
 
     return plan
 

@@ -189,13 +189,13 @@ class Planner:
         asyncio.get_running_loop().call_soon(self.cluster.news.tell)  # once this task is done
 
     async def _carry_out(self, proposal: Proposal, dialog: Approving) -> None:
-        from etcdpilot.workflows.execute import require_complete
+        from etcdpilot.workflows.execute import Goal, require_complete
 
         proposal.error = None
         try:
             async with change_for(proposal.action, self.cluster) as change:
                 outcome = await carry_out_on(self.cluster.choose(), change, dialog)
-            if change.completes and self.cluster.is_managed and outcome.steps:
+            if change.goal is Goal.MATCH_FILE and self.cluster.is_managed and outcome.steps:
                 require_complete(outcome)
             proposal.error = dialog.unhealthy
         except EtcdpilotError as error:

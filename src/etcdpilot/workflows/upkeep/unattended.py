@@ -27,7 +27,7 @@ from etcdpilot.planning.repairs import (
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.proposals import drop_proposal, read_history, save_proposal, write_history
 from etcdpilot.workflows import opening, operations
-from etcdpilot.workflows.execute import Change, CurrentFile
+from etcdpilot.workflows.execute import Change, CurrentFile, Goal, Origin
 from etcdpilot.workflows.machines import note_second_replacement
 
 if TYPE_CHECKING:
@@ -138,7 +138,7 @@ async def change_unattended(
     the time windows or after too many changes.
     """
     dialog = Unattended(cluster, change)
-    made = replace(change_for(change), command=COMMAND, automatic=True)
+    made = replace(change_for(change), command=COMMAND, origin=Origin.UPKEEP)
     outcome = await cluster.change(made, dialog)
     if dialog.plan is not None:
         history = read_history(cluster.state, cluster.now())
@@ -178,7 +178,7 @@ def change_for(change: AutomaticChange) -> Change:
             return replace_dead_member(change)
         case _:
             assert_never(change.action)
-    return Change("apply", plan=plan, completes=False)
+    return Change("apply", plan=plan, goal=Goal.KEEP_HEALTHY)
 
 
 def remove_learner(change: AutomaticChange) -> Change:
@@ -196,7 +196,7 @@ def remove_learner(change: AutomaticChange) -> Change:
             raise Postponed(f"{change.member} has started, or was removed.")
         return remove_learner_plan(inputs, found[0]) if found else plan_of(inputs)
 
-    return Change("apply", plan=plan, edit=edit, completes=False)
+    return Change("apply", plan=plan, edit=edit, goal=Goal.KEEP_HEALTHY)
 
 
 def replace_dead_member(change: AutomaticChange) -> Change:
