@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass, field, replace
 
+from etcdpilot.drivers.host_facts import marker
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.certificates import CertificateFacts
 from etcdpilot.model.cluster import MemberSpec
@@ -20,7 +21,6 @@ from etcdpilot.model.observation import (
     ServiceObservation,
 )
 from etcdpilot.model.versions import Version
-from etcdpilot.observing.files import marker
 from etcdpilot.rendering.unit import unit_path
 
 MACHINE = Machine("amd64", "Linux", 252, 4, 8 * 2**30, 0.0, False, (), 50 * 2**30)

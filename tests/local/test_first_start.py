@@ -33,15 +33,15 @@ class SlowHosts:
     opened: dict[str, asyncio.Server] = field(default_factory=dict)
     tasks: list[asyncio.Task[None]] = field(default_factory=list)
 
-    async def host(self, name: str) -> Any:
+    def driver(self, name: str) -> Any:
         hosts = self
 
-        class Host:
-            async def start(self, unit: str) -> None:
+        class Driver:
+            async def start(self) -> None:
                 hosts.seen[name] = set(hosts.opened)
                 hosts.tasks.append(asyncio.create_task(hosts.open_later(name)))
 
-        return Host()
+        return Driver()
 
     async def open_later(self, name: str) -> None:
         await asyncio.sleep(0.1)
@@ -65,6 +65,9 @@ class World:
     recorded: RecordedState
     hosts: SlowHosts
     clock: SystemClock = field(default_factory=SystemClock)
+
+    def driver(self, name: str) -> Any:
+        return self.hosts.driver(name)
 
 
 def context(formed: bool) -> World:

@@ -7,10 +7,13 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
-from etcdpilot.applying.upgrades import programs_of
+from etcdpilot.drivers.systemd import SystemdDriver
+from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.install import FINISH, POINT_TO, RECEIVE
 from etcdpilot.hosts.inventory import DESCRIBE
 from etcdpilot.hosts.listening import LISTEN
@@ -19,10 +22,9 @@ from etcdpilot.hosts.processes import processes_of
 from etcdpilot.hosts.programs import REQUIRE
 from etcdpilot.hosts.restoring import PREPARE
 from etcdpilot.hosts.v2_store import CHECK_AS_ROOT
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.observation import Process
 from tests.local.another_user import NOBODY, as_root, give_to_nobody
-from tests.unit.clusters import member
+from tests.unit.clusters import cluster, member
 
 
 @as_root
@@ -211,14 +213,19 @@ def test_a_program_of_root_in_a_directory_of_its_services_user_is_not_run(tmp_pa
         process.kill()
 
 
-def test_only_programs_that_root_installed_are_run_beside_a_member_on_a_host() -> None:
-    ours = member(0)
-
-    def found(executable: str, kind: HostKind = HostKind.SSH) -> str:
-        return programs_of(Process(1, executable, (), ()), ours, kind)
-
-    assert (
-        found("/usr/local/lib/etcdpilot/etcd-3.5.30/etcd") == "/usr/local/lib/etcdpilot/etcd-3.5.30"
-    )
-    assert found("/var/lib/etcd/lib/etcdpilot/etcd-3.5.30/etcd") == ours.paths.bin
-    assert found("/opt/etcd/etcd", HostKind.LOCAL) == "/opt/etcd"
+@pytest.mark.parametrize(
+    ("running", "used"),
+    [
+        ("/usr/local/lib/etcdpilot/etcd-3.5.30", "/usr/local/lib/etcdpilot/etcd-3.5.30"),
+        ("/var/lib/etcd/lib/etcdpilot/etcd-3.5.30", "/usr/local/bin"),
+    ],
+)
+async def test_only_programs_that_root_installed_are_run_beside_a_member_on_a_host(
+    running: str, used: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    seen = SimpleNamespace(process=Process(1, f"{running}/etcd", (), ()))
+    check = AsyncMock(return_value="none")
+    monkeypatch.setattr(SystemdDriver, "inspect", AsyncMock(return_value=seen))
+    monkeypatch.setattr(SystemdDriver, "check_v2_store", check)
+    await SystemdDriver(cluster(), member(0), "etcd-0", hosts_of(cluster())).v2_data()
+    check.assert_awaited_once_with(f"{used}/etcdutl", member(0).paths.data)

@@ -16,6 +16,7 @@ import pytest
 
 from etcdpilot.applying.data import rename_data
 from etcdpilot.console.dialog import Terminal
+from etcdpilot.drivers.host_facts import installed_etcd
 from etcdpilot.hosts import local
 from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import HostFailed
@@ -23,7 +24,6 @@ from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.observation import DataObservation, InstalledEtcd, Observation, Process
 from etcdpilot.model.plans import Plan, PlanningInput
 from etcdpilot.model.steps import RenameData
-from etcdpilot.observing.files import installed_etcd
 from etcdpilot.planning import plan, restart_plan, stop_plan
 from etcdpilot.planning.destroying import destroy_plan
 from etcdpilot.planning.ownership import renamed_members, taken_ports
@@ -201,10 +201,9 @@ def test_snapshots_are_renamed_even_if_the_data_of_their_member_is_gone():
 def test_the_place_of_renamed_data_is_recorded_although_the_connection_was_lost(tmp_path: Path):
     """The host has renamed the data, but its first answer did not arrive."""
     lost = HostFailed("etcd-0", "The connection was lost.")
-    answering = SimpleNamespace(move_aside=AsyncMock(side_effect=[lost, "/data.old"]))
-    host = AsyncMock(return_value=answering)
+    driver = SimpleNamespace(set_aside=AsyncMock(side_effect=[lost, "/data.old"]))
     context: Any = SimpleNamespace(
-        wanted=cluster(), hosts=SimpleNamespace(host=host), state=StateFolder(tmp_path / "state")
+        wanted=cluster(), driver=lambda _: driver, state=StateFolder(tmp_path / "state")
     )
     asyncio.run(rename_data(RenameData((("etcd-0", "/data"),), "old"), context))
     assert [kept.path for kept in read_kept_data(context.state.root)] == ["/data.old"]

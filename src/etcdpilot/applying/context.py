@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from etcdpilot.applying.locking import HeldLock
+from etcdpilot.drivers.choosing import driver_of
+from etcdpilot.drivers.interface import Driver
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.cluster import ClusterSpec
@@ -58,6 +60,9 @@ class StepContext:
         default_factory=dict
     )  # by member, as each has answered since this run began
     _last_observation: tuple[float, EtcdObservation] | None = None
+
+    def driver(self, name: str) -> Driver:
+        return driver_of(self.wanted, name, self.hosts)
 
     async def membership(self) -> Membership:
         """As etcd reports it, or as the last wait has seen it if nothing was changed since."""

@@ -6,11 +6,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.rollback import disable_rollback
-from etcdpilot.hosts.freeing import Installation
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.steps import FreeHosts, MoveData, MoveDataAside, RenameData
-from etcdpilot.rendering.schedule import timer_unit
 from etcdpilot.state.kept_data import KeptData, note_kept_data
 from etcdpilot.state.restores import note_kept
 
@@ -27,10 +25,10 @@ def time_suffix(context: StepContext) -> str:
 async def renamed(name: str, path: str, suffix: str, context: StepContext) -> str:
     """The new path. Asks twice: if the connection was lost after the data was renamed, only the
     second answer says where it is."""
-    host = await context.hosts.host(name)
+    driver = context.driver(name)
     with suppress(HostFailed):
-        return await host.move_aside(path, suffix)
-    return await host.move_aside(path, suffix)
+        return await driver.set_aside(path, suffix)
+    return await driver.set_aside(path, suffix)
 
 
 async def move_aside(step: MoveDataAside, context: StepContext) -> None:
@@ -73,13 +71,4 @@ async def rename_on(name: str, path: str, suffix: str, context: StepContext) -> 
 
 
 async def free(step: FreeHosts, context: StepContext) -> None:
-    await gather_all(*(free_host(name, files, context) for name, files in step.files))
-
-
-async def free_host(name: str, files: tuple[str, ...], context: StepContext) -> None:
-    member = context.wanted.machine(name)
-    paths = member.paths
-    installed = Installation(
-        member.service.unit, timer_unit(member), paths.bin, paths.library, paths.marker, files
-    )
-    await (await context.hosts.host(name)).free(installed)
+    await gather_all(*(context.driver(name).remove(files) for name, files in step.files))

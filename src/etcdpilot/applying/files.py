@@ -38,12 +38,11 @@ async def write(step: WriteFiles, context: StepContext) -> None:
 
 async def write_on(name: str, files: list[FileToWrite], context: StepContext) -> None:
     member = context.wanted.machine(name)
-    host = await context.hosts.host(name)
     ready = [
         await with_record(name, file, context) if file.path == member.paths.marker else file
         for file in files
     ]
-    await host.write(ready, user=member.service.user, data=member.paths.data)
+    await context.driver(name).configure(ready, with_data=True)
 
 
 async def with_record(name: str, marker: FileToWrite, context: StepContext) -> FileToWrite:

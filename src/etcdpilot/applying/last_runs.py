@@ -9,20 +9,15 @@ from __future__ import annotations
 
 import posixpath
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.files import FileSpec, FileToWrite, Text
+from etcdpilot.model.files import FileToWrite
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.last_run import LastRun
 from etcdpilot.model.versions import Version
-from etcdpilot.observing.files import host_observation, question_for
-from etcdpilot.releases.local_binaries import version_of
 from etcdpilot.rendering.certificate_files import files_owner
-from etcdpilot.rendering.local_script import programs_in, script_path
 from etcdpilot.rendering.marker import read_marker, with_last_run
 from etcdpilot.rendering.running import running_options
 
@@ -32,9 +27,7 @@ if TYPE_CHECKING:
 
 async def last_run(name: str, context: StepContext) -> LastRun | None:
     """From its host, which all state directories share, or else from the state directory."""
-    return recorded_in(
-        await text_of(context.wanted.machine(name).paths.marker, name, context), name, context
-    )
+    return recorded_in(await marker_of(name, context), name, context)
 
 
 def recorded_in(marker: str, name: str, context: StepContext) -> LastRun | None:
@@ -50,7 +43,7 @@ async def record_next_release(
 ) -> None:
     """Call this before the member can start with `release`. HostFailed if it cannot be written."""
     member = context.wanted.machine(name)
-    marker = await text_of(member.paths.marker, name, context)
+    marker = await marker_of(name, context)
     before = recorded_in(marker, name, context)
     after = replace(
         before or LastRun(release, member.paths.data), release=release, programs=programs
@@ -59,23 +52,14 @@ async def record_next_release(
         await write(name, after, marker, context)
 
 
-async def record_local_releases(names: tuple[str, ...], context: StepContext) -> None:
-    """Call this before local members start. The release comes from their scripts. On hosts, the
-    installation has recorded it."""
-    if context.wanted.kind is HostKind.LOCAL:
-        await gather_all(*(record_local_release(name, context) for name in names))
+async def record_configured_releases(names: tuple[str, ...], context: StepContext) -> None:
+    """Call this before members start. If their release is installed, that has recorded it."""
+    await gather_all(*(record_configured_release(name, context) for name in names))
 
 
-async def record_local_release(name: str, context: StepContext) -> None:
-    member = context.wanted.machine(name)
-    programs = programs_in(await text_of(script_path(member), name, context))
-    if not programs:
-        return
-    if programs == member.paths.bin and context.wanted.version is not None:
-        release = context.wanted.version
-    else:
-        release = version_of(Path(programs) / "etcd")
-    await record_next_release(name, release, programs, context)
+async def record_configured_release(name: str, context: StepContext) -> None:
+    if run := await context.driver(name).configured_run():
+        await record_next_release(name, run.release, run.programs, context)
 
 
 async def record_running(names: tuple[str, ...], context: StepContext) -> None:
@@ -90,10 +74,8 @@ async def record_running(names: tuple[str, ...], context: StepContext) -> None:
 
 
 async def record_progress(name: str, context: StepContext) -> None:
-    member, host = context.wanted.machine(name), await context.hosts.host(name)
-    marker = FileSpec(member.paths.marker, 0o644, "", Text(""))
-    question = replace(question_for(context.wanted, member, (marker,)), peers=())
-    found = host_observation(await host.look(question), member)
+    member = context.wanted.machine(name)
+    found = await context.driver(name).inspect((member.paths.marker,))
     kept = found.marker.value.last_run if isinstance(found.marker, Known) else None
     before = kept or dict(context.recorded.last_runs).get(name)
     release = context.releases.get(name) or (before.release if before else None)
@@ -102,7 +84,7 @@ async def record_progress(name: str, context: StepContext) -> None:
     data, programs = member.paths.data, before.programs if before else ""
     if found.process is not None:
         data = running_options(found.process).get("data-dir", data)
-        if context.wanted.kind is HostKind.LOCAL:
+        if context.wanted.abilities.runs_binaries_in_place:
             programs = posixpath.dirname(found.process.executable)
     after = LastRun(release, data, programs, found.data.last_index, found.data.member_id)
     if after != before:
@@ -124,14 +106,13 @@ async def write(name: str, run: LastRun, marker: str, context: StepContext) -> N
     file = FileToWrite(
         member.paths.marker, 0o644, files_owner(context.wanted, member), recorded.encode()
     )
-    await (await context.hosts.host(name)).write([file], user=member.service.user)
+    await context.driver(name).configure([file])
 
 
-async def text_of(path: str, name: str, context: StepContext) -> str:
-    """Of a small file on the member's host; empty if it is missing."""
-    pieces: list[bytes] = []
+async def marker_of(name: str, context: StepContext) -> str:
+    """Its text; empty if it is missing."""
     try:
-        await (await context.hosts.host(name)).fetch(path, pieces.append)
+        marker = await context.driver(name).read(context.wanted.machine(name).paths.marker)
     except FileNotFoundError:
         return ""
-    return b"".join(pieces).decode(errors="replace")
+    return marker.decode(errors="replace")

@@ -16,9 +16,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.cluster_connection import speaks_tls
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.hosts.listening import Trial, listening
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.member_steps import ProbePeer
@@ -56,8 +54,7 @@ async def probe(step: ProbePeer, context: StepContext) -> AsyncIterator[str]:
     """Check the connections between the new member and every voter, in both directions."""
     there = [Way(name, step.member, url) for name, _ in step.voters for url in step.peer_urls]
     back = [Way(step.member, name, url) for name, urls in step.voters for url in urls]
-    host = await context.hosts.host(step.member)
-    async with listening(host, trial_of(step.member, context)):
+    async with context.driver(step.member).listening(peer_options(step.member, context)):
         await until_it_listens(step, context)
         unknown = [
             name
@@ -68,7 +65,7 @@ async def probe(step: ProbePeer, context: StepContext) -> AsyncIterator[str]:
         yield f"could not check whether {name} reaches the other members; continuing"
 
 
-def trial_of(name: str, context: StepContext) -> Trial:
+def peer_options(name: str, context: StepContext) -> dict[str, str]:
     member = context.wanted.member(name)
     options = member_options(context.wanted, member, InitialCluster("new", "probe", ()))
     own = {
@@ -81,7 +78,7 @@ def trial_of(name: str, context: StepContext) -> Trial:
         for key, value in options.items()
         if key in ("cipher-suites", "tls-min-version", "logger")
     }
-    return Trial(f"{member.paths.bin}/etcd", f"{member.paths.data}.probe", own | more)
+    return own | more
 
 
 async def until_it_listens(step: ProbePeer, context: StepContext) -> None:
@@ -104,12 +101,10 @@ async def walk(way: Way, context: StepContext) -> str:
     """HostFailed if the connection is not possible. Returns the name of a member whose host could
     not be asked, or an empty text."""
     deadline = context.clock.monotonic() + PATIENCE
-    if (
-        context.wanted.kind is HostKind.SSH
-        and (why := await why_barred(way, context, deadline)) != ""
-    ):
-        if why is None:
-            return way.of
+    why = await why_barred(way, context, deadline)
+    if why is None:
+        return way.of
+    if why:
         raise barred(way, context, why)
     found = await shake(way, context, deadline)
     while found.outcome in PASSING and context.clock.monotonic() < deadline:
@@ -124,7 +119,7 @@ async def why_barred(way: Way, context: StepContext, deadline: float) -> str | N
     """Empty if a connection is possible; None if the host cannot be asked."""
     while True:
         try:
-            why = await why_not_reached(way, context)
+            why = await context.driver(way.of).why_not_reached(way.place, WITHIN)
         except HostFailed:
             return None
         if not why or context.clock.monotonic() > deadline:
@@ -132,24 +127,10 @@ async def why_barred(way: Way, context: StepContext, deadline: float) -> str | N
         await context.clock.sleep(0.1)
 
 
-async def why_not_reached(way: Way, context: StepContext) -> str | None:
-    from etcdpilot.hosts.ssh import SshHost
-
-    host = await context.hosts.host(way.of)
-    assert isinstance(host, SshHost)
-    return await host.why_it_does_not_reach(way.place.host, way.place.port, WITHIN)
-
-
 async def shake(way: Way, context: StepContext, deadline: float) -> Handshake:
     """From the host of the member, and with a certificate like its own."""
     within = max(deadline - context.clock.monotonic(), 0.5)
-    place, url = way.place, way.url
-    if context.wanted.kind is HostKind.SSH:
-        from etcdpilot.hosts.ssh import SshHost
-
-        host = await context.hosts.host(way.of)
-        assert isinstance(host, SshHost)
-        url = f"{place.scheme}://127.0.0.1:{await host.tunnel(place.host, place.port)}"
+    place, url = way.place, await context.driver(way.of).route_to(way.place)
     if context.wanted.encrypted and not trusted(context):
         return await only_reach(url)
     with identity(way.of, context) as shown:

@@ -18,11 +18,9 @@ from etcdpilot.applying.services import leaders, stop_leader_last
 from etcdpilot.applying.waits import answers
 from etcdpilot.backups.comparing import hash_of_member
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.hosts.interface import Restoration
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.raising import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
-from etcdpilot.model.cluster import HostKind, MemberSpec
 from etcdpilot.model.comparison import is_quick_to_hash
 from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed, Refused
@@ -88,27 +86,11 @@ async def as_its_tool_needs_it(restore: Restore, context: StepContext) -> AsyncI
 
 
 async def prepare_on(name: str, restore: Restore, mark: str, context: StepContext) -> None:
-    member = context.wanted.member(name)
     peers = tuple(
         (each, context.wanted.member(each).advertise_peer_urls) for each in restore.members
     )
-    restoration = Restoration(
-        data=member.paths.data,
-        programs=programs_of(member, context),
-        flags=restore_flags(restore, name, peers),
-        snapshot=restore.source.path,
-        size=restore.source.size,
-        mark=mark,
-        user=member.service.user,
-    )
-    await (await context.hosts.host(name)).prepare_data(restoration)
-
-
-def programs_of(member: MemberSpec, context: StepContext) -> str:
-    """The directory of etcd's programs in the wanted release."""
-    if context.wanted.kind is HostKind.LOCAL:
-        return member.paths.bin
-    return f"{member.paths.library}/etcd-{context.wanted.version}"
+    flags = restore_flags(restore, name, peers)
+    await context.driver(name).restore_data(restore.source, flags, mark)
 
 
 async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: StepContext) -> None:
@@ -156,13 +138,7 @@ def refuse_strays(names: set[str], restore: Restore) -> None:
 
 async def place(step: ActivateRestoredData, context: StepContext) -> None:
     mark = record(context).mark
-    await gather_all(*(place_on(name, mark, context) for name in step.members))
-
-
-async def place_on(name: str, mark: str, context: StepContext) -> None:
-    member = context.wanted.member(name)
-    host = await context.hosts.host(name)
-    await host.place_data(member.paths.data, mark, user=member.service.user)
+    await gather_all(*(context.driver(name).activate_data(mark) for name in step.members))
 
 
 async def prove_restored(step: ProveRestored, context: StepContext) -> AsyncIterator[str]:

@@ -12,16 +12,13 @@ from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.applying.context import RollbackState, StepContext
-from etcdpilot.applying.last_runs import record_local_releases, record_next_release
+from etcdpilot.applying.last_runs import record_configured_releases, record_next_release
 from etcdpilot.applying.waits import answers
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.libs import pem
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.files import FileToWrite
 from etcdpilot.model.versions import Version
-from etcdpilot.observing.files import question_for
-from etcdpilot.rendering.unit import unit_path
 
 
 async def keep_files(name: str, coming: Iterable[FileToWrite], context: StepContext) -> None:
@@ -41,20 +38,8 @@ async def keep_files(name: str, coming: Iterable[FileToWrite], context: StepCont
 
 
 async def as_it_is(name: str, coming: FileToWrite, context: StepContext) -> FileToWrite | None:
-    host, member = await context.hosts.host(name), context.wanted.machine(name)
-    parts = [coming.path]
-    if context.wanted.kind is HostKind.SSH and coming.path == unit_path(member):
-        # The unit of a package is elsewhere. One text can contain it and all further settings.
-        service = (await host.look(question_for(context.wanted, member, ()))).service
-        parts = [each for each in (service.fragment, *service.drop_ins) if each]
-    pieces: list[bytes] = []
-    try:
-        for part in parts:
-            await host.fetch(part, pieces.append)
-            pieces.append(b"\n" if len(parts) > 1 else b"")
-    except FileNotFoundError:
-        return None
-    return without_leaked_key(replace(coming, data=b"".join(pieces))) if parts else None
+    previous = await context.driver(name).previous(coming)
+    return previous and without_leaked_key(previous)
 
 
 def without_leaked_key(file: FileToWrite) -> FileToWrite:
@@ -66,8 +51,8 @@ def without_leaked_key(file: FileToWrite) -> FileToWrite:
 
 
 async def keep_programs(name: str, context: StepContext) -> None:
-    member, host = context.wanted.machine(name), await context.hosts.host(name)
-    process = (await host.look(question_for(context.wanted, member, ()))).process
+    member = context.wanted.machine(name)
+    process = (await context.driver(name).inspect()).process
     if process is not None and process.executable.startswith(f"{member.paths.library}/"):
         way = context.rollbacks.get(name, RollbackState())
         context.rollbacks[name] = replace(way, programs=posixpath.dirname(process.executable))
@@ -83,14 +68,15 @@ async def roll_back(name: str, failed: ClusterFailed, context: StepContext) -> A
     if way.closed or not (way.files or way.programs):
         raise failed
     yield f"{name} does not start with the new configuration; restoring the previous one"
-    member, host = context.wanted.machine(name), await context.hosts.host(name)
-    await host.write(way.files, user=member.service.user)
+    driver = context.driver(name)
+    await driver.configure(way.files)
     if way.programs:
         release = Version.parse(way.programs.rpartition("/etcd-")[2])
         await record_next_release(name, release, "", context)
-        await host.point_to(way.programs, member.paths.bin)
-    await record_local_releases((name,), context)
-    await host.restart(member.service.unit)
+        host = await context.hosts.host(name)
+        await host.point_to(way.programs, context.wanted.machine(name).paths.bin)
+    await record_configured_releases((name,), context)
+    await driver.restart()
     try:
         async for on in answers((name,), context):
             yield on

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.last_runs import record_local_releases, record_running
+from etcdpilot.applying.last_runs import record_configured_releases, record_running
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
 from etcdpilot.applying.rollback import roll_back
 from etcdpilot.applying.waits import answers, size_on_host
@@ -27,7 +27,6 @@ from etcdpilot.model.steps import (
 )
 from etcdpilot.model.upkeep import StartTimers, StopTimers
 from etcdpilot.observing.members import ask
-from etcdpilot.observing.services import look_at_service
 from etcdpilot.rendering.schedule import script_path
 
 if TYPE_CHECKING:
@@ -35,15 +34,11 @@ if TYPE_CHECKING:
 
 
 async def enable(step: EnableServices, context: StepContext) -> None:
-    await gather_all(*(enable_on(name, context) for name in step.members))
-
-
-async def enable_on(name: str, context: StepContext) -> None:
-    await (await context.hosts.host(name)).enable(unit(name, context))
+    await gather_all(*(context.driver(name).enable() for name in step.members))
 
 
 async def start(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
-    await record_local_releases(step.members, context)
+    await record_configured_releases(step.members, context)
     async for on in start_and_wait(step.members, context):
         yield on
     await record_running(step.members, context)
@@ -68,9 +63,7 @@ async def start_and_wait(names: tuple[str, ...], context: StepContext) -> AsyncI
 
 
 async def still_running(names: tuple[str, ...], context: StepContext) -> tuple[str, ...]:
-    found = await gather_all(
-        *(look_at_service(context.wanted.machine(name), context.hosts) for name in names)
-    )
+    found = await gather_all(*(context.driver(name).inspect() for name in names))
     return tuple(
         name for name, host in zip(names, found, strict=True) if not host.service.has_ended
     )
@@ -80,10 +73,10 @@ async def start_all(names: tuple[str, ...], context: StepContext) -> None:
     """All at once, except on a first start, where one member must listen before the others
     start."""
     first, *others = in_order_of_asking(names, context)
-    await start_on(first, context)
+    await context.driver(first).start()
     if others and not context.recorded.formed:
         await listens(first, context)
-    await gather_all(*(start_on(name, context) for name in others))
+    await gather_all(*(context.driver(name).start() for name in others))
 
 
 # A new member first asks the others whether it is already part of the cluster. If another one
@@ -107,13 +100,9 @@ async def listens(name: str, context: StepContext) -> None:
         await context.clock.sleep(0.01)
 
 
-async def start_on(name: str, context: StepContext) -> None:
-    await (await context.hosts.host(name)).start(unit(name, context))
-
-
 async def start_learner(step: StartLearner, context: StepContext) -> AsyncIterator[str]:
     await end_completed_downgrade(context.connection)  # an interrupted run may have added it
-    await record_local_releases((step.member,), context)
+    await record_configured_releases((step.member,), context)
     async for on in start_and_wait((step.member,), context):
         yield f"{on}{await copied_so_far(step.member, context)}"
     await record_running((step.member,), context)
@@ -139,8 +128,8 @@ def copied_text(here: int, whole: int) -> str:
 async def restart(step: RestartMember, context: StepContext) -> AsyncIterator[str]:
     async for on in hand_over_first(step.member, context):
         yield on
-    await record_local_releases((step.member,), context)
-    await (await context.hosts.host(step.member)).restart(unit(step.member, context))
+    await record_configured_releases((step.member,), context)
+    await context.driver(step.member).restart()
     try:
         async for on in answers((step.member,), context):
             yield on
@@ -154,9 +143,8 @@ async def restart(step: RestartMember, context: StepContext) -> AsyncIterator[st
 async def move_into_service(step: MoveIntoService, context: StepContext) -> AsyncIterator[str]:
     async for on in hand_over_first(step.member, context):
         yield on
-    host = await context.hosts.host(step.member)
-    await host.enable(unit(step.member, context))
-    await host.end_process(step.pid)
+    await context.driver(step.member).enable()
+    await (await context.hosts.host(step.member)).end_process(step.pid)
     async for on in start_and_wait((step.member,), context):
         yield on
     await record_running((step.member,), context)
@@ -174,13 +162,13 @@ async def stop_all(names: tuple[str, ...], context: StepContext) -> None:
 async def stop_leader_last(names: tuple[str, ...], context: StepContext) -> None:
     """The leader would wait five seconds for a successor that is stopped, too."""
     leading = frozenset(leaders(await ask(context.connection)))
-    await gather_all(*(stop_on(name, context) for name in names if name not in leading))
-    await gather_all(*(stop_on(name, context) for name in names if name in leading))
+    await gather_all(*(context.driver(name).stop() for name in names if name not in leading))
+    await gather_all(*(context.driver(name).stop() for name in names if name in leading))
 
 
 async def stop_and_disable(step: StopAndDisable, context: StepContext) -> None:
     await stop_all(step.members, context)
-    await gather_all(*(disable_on(name, context) for name in step.members))
+    await gather_all(*(context.driver(name).stop(stay_down=True) for name in step.members))
 
 
 def leaders(observed: EtcdObservation) -> Iterator[str]:
@@ -189,20 +177,8 @@ def leaders(observed: EtcdObservation) -> Iterator[str]:
             yield name
 
 
-async def stop_on(name: str, context: StepContext) -> None:
-    await (await context.hosts.host(name)).stop(unit(name, context))
-
-
 async def disable(step: DisableService, context: StepContext) -> None:
-    await disable_on(step.member, context)
-
-
-async def disable_on(name: str, context: StepContext) -> None:
-    await (await context.hosts.host(name)).disable(unit(name, context))
-
-
-def unit(name: str, context: StepContext) -> str:
-    return context.wanted.machine(name).service.unit
+    await context.driver(step.member).stop(stay_down=True)
 
 
 async def start_timers(step: StartTimers, context: StepContext) -> None:

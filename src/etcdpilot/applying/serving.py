@@ -66,13 +66,13 @@ async def replace_and_prove(
 ) -> None:
     """Write `files`. If one of `ports` stops working, restore the previous ones and raise
     ClusterFailed."""
-    host, user = await context.hosts.host(name), context.wanted.member(name).service.user
+    driver = context.driver(name)
     previous = await gather_all(*(as_it_is(name, file, context) for file in files))
-    await host.write(files, user=user)
+    await driver.configure(files)
     failed = await failed_handshake(ports, context)
     if failed is None:
         return
-    await host.write([file for file in previous if file], user=user)
+    await driver.configure([file for file in previous if file])
     raise ClusterFailed(
         f"{name} cannot serve its new certificate. Its previous certificate and key were restored.",
         why=f"{failed}.\nNo other member was changed after it.",

@@ -18,6 +18,7 @@ from etcdpilot.applying.replaying import as_snapshot
 from etcdpilot.backups.catalogue import manifest_path
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import save_to_store
+from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.wal_extent import log_end
@@ -110,9 +111,8 @@ class SurvivorCollector:
         """A temporary copy of the member's data directory."""
         folder = recovery_folder(self.state) / name
         shutil.rmtree(folder, ignore_errors=True)
-        host = await self.hosts.host(name)
         try:
-            await host.copy_data(self.wanted.machine(name).paths.data, folder / "data")
+            await driver_of(self.wanted, name, self.hosts).copy_data(folder / "data")
             yield folder / "data"
         finally:
             await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)

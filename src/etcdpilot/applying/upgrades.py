@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import posixpath
 import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -13,26 +12,21 @@ from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import save_to_store
 from etcdpilot.backups.source import choose_source
 from etcdpilot.etcd.errors import Rejected
-from etcdpilot.hosts.v2_store import FOUND, MISSING, NONE, left_of_second_store
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.answers import MemberEntry, MemberStatus
 from etcdpilot.model.backups import LastBackup
-from etcdpilot.model.cluster import HostKind, MemberSpec, earlier
+from etcdpilot.model.cluster import earlier
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.knowledge import Known
-from etcdpilot.model.observation import Process
+from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.release_steps import CheckStoredMembership, EnableDowngrade, SaveRaftSnapshots
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps import SaveSnapshot
 from etcdpilot.model.versions import Version
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.files import question_for
 from etcdpilot.observing.members import ask
-from etcdpilot.observing.services import look_at_service
-from etcdpilot.rendering.running import running_options
 from etcdpilot.state.last_backup import note_backup
 
 if TYPE_CHECKING:
@@ -93,42 +87,26 @@ async def check_member_tables(step: CheckStoredMembership, context: StepContext)
 
 async def check_second_store(name: str, context: StepContext) -> None:
     """ClusterFailed if the member has data of the v2 API, with which etcd 3.6 does not start."""
-    member, host = context.wanted.machine(name), await context.hosts.host(name)
-    answer = await look_at_service(member, context.hosts)
-    programs = programs_of(answer.process, member, context.wanted.kind)
-    options = running_options(answer.process) if answer.process else {}
-    data = options.get("data-dir", member.paths.data)
     for _ in range(READS):
-        rest = await left_of_second_store(host, f"{programs}/etcdutl", data)
-        if rest in (NONE, MISSING) or FOUND in rest:
+        found = await context.driver(name).v2_data()
+        if not isinstance(found, Unknown):
             break
         await context.clock.sleep(0.2)
-    if rest == NONE:
+    if isinstance(found, Absent):
         return
-    if FOUND in rest:
+    if isinstance(found, Known):
         raise ClusterFailed(
             f"{name} still has data of the v2 API. etcd 3.6 would not start with it.",
-            why=f"etcdutl: {rest.removeprefix('Error: ')}.",
+            why=f"etcdutl: {found.value}.",
             remedy="Delete the v2 keys while enable-v2 is on, with etcdctl 3.5 or older and ETCDCTL_API=2. Then "
             "replace enable-v2 by snapshot-count: 1 in etcd.options, run `etcdpilot apply`, and write a few "
             "keys. Remove snapshot-count, and run the same command again.",
         )
-    why = f"There is no etcdutl in {programs}." if rest == MISSING else f"etcdutl: {rest}."
     raise ClusterFailed(
         f"Could not check whether {name} has data of the v2 API. etcd 3.6 would not start with it.",
-        why=why,
+        why=found.why,
         remedy="Install all programs of the release that runs there (etcd, etcdctl, etcdutl), then run this again.",
     )
-
-
-def programs_of(process: Process | None, member: MemberSpec, kind: HostKind) -> str:
-    """The directory of the release that the member runs. On hosts, only one that root has
-    installed, because its etcdutl runs as root."""
-    if process is None:
-        return member.paths.bin
-    directory = posixpath.dirname(process.executable)
-    installed = kind is HostKind.LOCAL or directory.startswith(f"{member.paths.library}/")
-    return directory if installed else member.paths.bin
 
 
 async def stored_members(name: str, file: Path, context: StepContext) -> tuple[StoredMember, ...]:
@@ -264,8 +242,7 @@ async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> 
 
 
 async def snapshot_index(name: str, context: StepContext) -> int:
-    member, host = context.wanted.machine(name), await context.hosts.host(name)
-    return (await host.look(question_for(context.wanted, member, ()))).data.snapshot_index
+    return (await context.driver(name).inspect()).data.snapshot_index
 
 
 async def write_empty_entries(number: int, context: StepContext) -> None:

@@ -9,18 +9,18 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.last_runs import record_next_release
 from etcdpilot.applying.rollback import keep_programs
+from etcdpilot.drivers.host_facts import question_for, version_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.hosts.install import hash_in_advance
 from etcdpilot.hosts.interface import Binaries
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans import Plan, Refusal
 from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import InstallBinaries
 from etcdpilot.model.versions import Version
-from etcdpilot.observing.files import question_for, version_of
 from etcdpilot.releases.binaries import is_here, provide, provide_now, require_release
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def source_refusals(wanted: ClusterSpec, agreed: Plan) -> Iterator[Refusal]:
     if wanted.version is None:
         return
     try:
-        if wanted.kind is HostKind.LOCAL:
+        if wanted.abilities.runs_binaries_in_place:
             if any(Trait.STARTS in each.step.traits for each in agreed.steps):
                 require_release(Path(wanted.members[0].paths.bin), wanted.version)
         elif receivers(wanted, agreed) and is_here(wanted.source):

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.hosts.sizes import size_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed, HostFailed
@@ -89,8 +88,7 @@ async def time_for_data(context: StepContext, *silent: str) -> float:
 async def size_on_host(name: str, context: StepContext) -> int:
     """Of the member's database, with a snapshot that it is receiving. 0 if it is unknown."""
     try:
-        host = await context.hosts.host(name)
-        return await size_of(host, f"{context.wanted.machine(name).paths.data}/member/snap")
+        return await context.driver(name).data_size()
     except HostFailed:
         return 0
 

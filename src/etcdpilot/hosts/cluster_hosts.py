@@ -15,6 +15,7 @@ from etcdpilot.model.errors import HostFailed
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.interface import Host
+    from etcdpilot.hosts.ssh import SshHost
 
     Connect = Callable[[MemberSpec], Awaitable[Host]]
 
@@ -31,6 +32,14 @@ class ClusterHosts:
         if name not in self._hosts:
             self._hosts[name] = asyncio.ensure_future(self._connect(self.wanted.machine(name)))
         return await asyncio.shield(self._hosts[name])
+
+    async def ssh(self, name: str) -> SshHost:
+        """For platforms with the ability `uses_ssh`."""
+        from etcdpilot.hosts.ssh import SshHost
+
+        host = await self.host(name)
+        assert isinstance(host, SshHost), f"{name} is not reached with SSH"
+        return host
 
     @property
     def not_reached(self) -> frozenset[str]:
@@ -130,4 +139,8 @@ async def over_ssh(member: MemberSpec) -> Host:
 
 
 async def of_somebody_else(member: MemberSpec) -> Host:
-    raise HostFailed(member.name, f"The host of {member.name} is not managed by etcdpilot.")
+    raise not_managed(member)
+
+
+def not_managed(member: MemberSpec) -> HostFailed:
+    return HostFailed(member.name, f"The host of {member.name} is not managed by etcdpilot.")

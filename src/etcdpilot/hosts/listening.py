@@ -12,8 +12,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
-from etcdpilot.hosts.interface import Host
-from etcdpilot.hosts.local import LocalHost
 from etcdpilot.hosts.programs import OF_ROOT
 from etcdpilot.hosts.write import GO_TO
 from etcdpilot.model.addresses import MemberUrl
@@ -57,20 +55,6 @@ class Trial:
         return tuple(MemberUrl.parse(url) for url in self.options["listen-peer-urls"].split(","))
 
 
-@asynccontextmanager
-async def listening(host: Host, trial: Trial) -> AsyncIterator[None]:
-    """Listen where the member will listen. HostFailed if that is not possible."""
-    if isinstance(host, LocalHost):
-        async with listening_here(host, trial):
-            yield
-    else:
-        from etcdpilot.hosts.ssh import SshHost
-
-        assert isinstance(host, SshHost)
-        async with host.shell.hold("starting a temporary etcd", LISTEN, *arguments(trial)):
-            yield
-
-
 def arguments(trial: Trial) -> tuple[str, ...]:
     """Of a separate cluster with one member, with a random client port on the loopback address."""
     advertised = trial.options["initial-advertise-peer-urls"].split(",")
@@ -85,7 +69,7 @@ def arguments(trial: Trial) -> tuple[str, ...]:
 
 
 @asynccontextmanager
-async def listening_here(host: Host, trial: Trial) -> AsyncIterator[None]:
+async def listening_here(name: str, trial: Trial) -> AsyncIterator[None]:
     """On this machine no etcd is needed: only the port and the certificates can be wrong."""
     servers = []
     try:
@@ -98,8 +82,8 @@ async def listening_here(host: Host, trial: Trial) -> AsyncIterator[None]:
         for server in servers:
             server.close()
         raise HostFailed(
-            host.name,
-            f"{host.name} cannot listen at {trial.options['listen-peer-urls']}.",
+            name,
+            f"{name} cannot listen at {trial.options['listen-peer-urls']}.",
             why=f"{error.strerror or error}.",
             remedy="The member was not added. Correct this, and run the command again.",
         ) from error

@@ -6,10 +6,6 @@ the last record may be incomplete, which causes another error than the ones we l
 
 from __future__ import annotations
 
-import asyncio
-import subprocess
-
-from etcdpilot.hosts.interface import Host
 from etcdpilot.hosts.programs import OF_ROOT
 
 # $1 etcdutl, then its flags. Prints `none`, `missing`, or the error of etcdutl.
@@ -22,23 +18,5 @@ NONE, MISSING, FOUND = "none", "missing", "detected custom"
 SECONDS = 60.0  # it reads the whole log
 
 
-async def left_of_second_store(host: Host, etcdutl: str, data: str) -> str:
-    """NONE, MISSING, or the error of etcdutl, which contains FOUND if there is such data."""
-    flags = ("check", "v2store", f"--data-dir={data}")
-    from etcdpilot.hosts.ssh import SshHost
-
-    if isinstance(host, SshHost):
-        doing = "looking for data of the v2 API"
-        output = await host.shell.run(
-            doing, CHECK_AS_ROOT, etcdutl, *flags, patience=SECONDS, changes=False
-        )
-        return output.decode(errors="replace").strip()
-    done = await asyncio.to_thread(
-        subprocess.run,
-        ["/bin/sh", "-c", CHECK, "sh", etcdutl, *flags],
-        capture_output=True,
-        text=True,
-        timeout=SECONDS,
-        check=False,
-    )
-    return done.stdout.strip()
+def arguments(etcdutl: str, data: str) -> tuple[str, ...]:
+    return (etcdutl, "check", "v2store", f"--data-dir={data}")

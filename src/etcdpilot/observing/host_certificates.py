@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime
 
+from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.certificate_rows import CertificateRow
@@ -25,7 +26,6 @@ from etcdpilot.model.files import (
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.observing.files import question_for
 from etcdpilot.observing.given_certificates import digests_of, read
 from etcdpilot.pki.remedies import Issuer
 from etcdpilot.rendering.certificate_files import (
@@ -69,8 +69,8 @@ async def look_at_host(
     files = certificate_files(wanted, member)
     texts = tuple(dict.fromkeys(file.path for file in files if not is_key(file)))
     try:
-        host = await hosts.host(member.name)
-        answer = await host.look(replace(question_for(wanted, member, files), texts=texts))
+        driver = driver_of(wanted, member.name, hosts)
+        answer = await driver.inspect(texts, [file.path for file in files])
     except HostFailed as error:
         return Unknown(" ".join(part for part in (error.what, error.why) if part))
     return Known(answer.files)

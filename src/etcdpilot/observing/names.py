@@ -10,14 +10,13 @@ import asyncio
 import ipaddress
 import re
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.hosts.interface import HostQuery
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.cluster import ClusterSpec, Dns, HostKind, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec, Dns, MemberSpec
 from etcdpilot.model.names import NamesObservation, Otherwise, SrvTarget
+from etcdpilot.observing.services import look_at_service
 from etcdpilot.rendering.dns_records import service_name
 
 if TYPE_CHECKING:
@@ -134,25 +133,13 @@ def differences(
 
 
 async def read(member: MemberSpec, hosts: ClusterHosts) -> NameFiles:
-    if hosts.wanted.kind is HostKind.LOCAL:
-        texts = {
-            path: Path(path).read_text() if Path(path).exists() else ""
-            for path in (RESOLV, BEHIND_SYSTEMD, HOSTS)
-        }
-    else:
-        paths = (RESOLV, BEHIND_SYSTEMD, HOSTS)
-        host = await hosts.host(member.name)
-        answer = await host.look(
-            HostQuery(
-                member.service.unit, f"{member.paths.bin}/etcd", member.paths.data, paths, paths, ()
-            )
-        )
-        texts = {each.path: each.text or "" for each in answer.files}
+    host = await look_at_service(member, hosts, (RESOLV, BEHIND_SYSTEMD, HOSTS))
+    texts = {each.path: each.text for each in host.files}
     servers = nameservers(texts.get(RESOLV, ""))
     if (
         servers
         and all(ipaddress.ip_address(each).is_loopback for each in servers)
-        and hosts.wanted.kind is HostKind.SSH
+        and hosts.wanted.abilities.has_separate_machines
     ):
         servers = nameservers(texts.get(BEHIND_SYSTEMD, ""))
         return NameFiles(servers, texts.get(HOSTS, ""), closed=not servers)

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.hosts.interface import HostQuery
 from etcdpilot.model.addresses import host_part, is_address
 from etcdpilot.model.certificates import Purpose
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec
@@ -46,11 +45,8 @@ async def wrong_certificate(
         options[name]
         for name in ("cert-file", "trusted-ca-file", "peer-cert-file", "peer-trusted-ca-file")
     )
-    host = await hosts.host(member.name)
-    asked = HostQuery(
-        member.service.unit, f"{member.paths.bin}/etcd", member.paths.data, paths, paths, ()
-    )
-    texts = {file.path: file.text.encode() for file in (await host.look(asked)).files}
+    host = await look_at_service(member, hosts, paths)
+    texts = {file.path: file.text.encode() for file in host.files}
     for purpose, prefix in ((Purpose.PEER, "peer-"), (Purpose.SERVER, "")):
         certificate, authority = (
             texts.get(options[f"{prefix}cert-file"]),

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
+from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.hosts.interface import HostFacts, HostQuery
 from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.interfaces import Addresses, address_on
+from etcdpilot.model.observation import HostObservation
 from etcdpilot.observing.causes import cause_in, etcds_own, words_of
 
 
 async def look_at_service(
-    member: MemberSpec, hosts: ClusterHosts, *, log: bool = False
-) -> HostFacts:
-    """Without files and ports. `log`: return the last lines of its log even if it runs."""
-    host = await hosts.host(member.name)
-    etcd = f"{member.paths.bin}/etcd"
-    return await host.look(HostQuery(member.service.unit, etcd, member.paths.data, (), (), (), log))
+    member: MemberSpec, hosts: ClusterHosts, texts: Sequence[str] = (), *, log: bool = False
+) -> HostObservation:
+    """With the text of these files. `log`: with the last lines of its log even if it runs."""
+    return await driver_of(hosts.wanted, member.name, hosts).inspect(texts, log=log)
 
 
 async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> str:

@@ -80,8 +80,7 @@ async def any_running(
     why = ""
     for member in wanted.members:
         try:
-            host = await hosts.host(member.name)
-            assert isinstance(host, SshHost)
+            host = await hosts.ssh(member.name)
             for etcd in await host.survey():
                 options = running_options(etcd.process)
                 if data_of(etcd, options) == member.paths.data:
@@ -107,8 +106,7 @@ async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
         return read_signer_file(adopted.ca_key, is_key=True).encode()
     for member in wanted.members:
         try:
-            host = await hosts.host(member.name)
-            assert isinstance(host, SshHost)
+            host = await hosts.ssh(member.name)
             return await content_of(host, adopted.ca_key)
         except HostFailed:
             continue

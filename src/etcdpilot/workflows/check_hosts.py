@@ -16,7 +16,6 @@ from etcdpilot.workflows.opening import look_at_whole_cluster, settle_bootstrap
 from etcdpilot.workflows.operations import planned
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.interface import Host
     from etcdpilot.hosts.ssh import SshHost
     from etcdpilot.model.cluster import ClusterSpec, MemberSpec
     from etcdpilot.model.hardware import Load
@@ -73,15 +72,13 @@ def names_in(wanted: ClusterSpec) -> list[str]:
 async def measure(member: MemberSpec, context: ClusterContext) -> measuring.Measured:
     others = [address_of(each) for each in context.wanted.members if each is not member]
     arguments = measuring.arguments(member.paths.data, others, names_in(context.wanted))
-    host = await context.hosts.host(member.name)
-    ssh = over_ssh(host)
-    if ssh is None:
+    if context.wanted.abilities.lives_in_its_folder:
         process = await asyncio.create_subprocess_exec(
             "sh", "-c", measuring.MEASURE, "sh", *arguments, stdout=asyncio.subprocess.PIPE
         )
         printed, _ = await process.communicate()
     else:
-        printed = await ssh.shell.run(
+        printed = await (await context.hosts.ssh(member.name)).shell.run(
             "measuring its disk",
             measuring.MEASURE,
             *arguments,
@@ -93,9 +90,9 @@ async def measure(member: MemberSpec, context: ClusterContext) -> measuring.Meas
 
 async def clock_ahead(member: MemberSpec, context: ClusterContext) -> float:
     """Seconds that the clock there is ahead of ours. The quickest answer is the most exact one."""
-    ssh = over_ssh(await context.hosts.host(member.name))
-    if ssh is None:
+    if not context.wanted.abilities.has_separate_machines:
         return 0.0
+    ssh = await context.hosts.ssh(member.name)
     answers = []
     for _ in range(TRIES):
         before = time.time()
@@ -111,9 +108,7 @@ async def link(
     """From one host to the ports of a member on another."""
     address = address_of(target)
     round_trip, loss = next((way[1:] for way in found.ways if way[0] == address), (None, None))
-    ssh = over_ssh(await context.hosts.host(source.name))
-    if ssh is None:
-        return Link(source.name, target.name, address, round_trip, loss)
+    ssh = await context.hosts.ssh(source.name)
     ports = [
         MemberUrl.parse(urls[0]).port
         for urls in (target.advertise_peer_urls, target.advertise_client_urls)
@@ -141,10 +136,3 @@ async def estimated_round_trip(ssh: SshHost, address: str, port: int) -> float:
         return min(times)
 
     return max(0.0, await quickest(address) - await quickest("127.0.0.1"))
-
-
-def over_ssh(host: Host) -> SshHost | None:
-    """None for this machine."""
-    from etcdpilot.hosts.ssh import SshHost
-
-    return host if isinstance(host, SshHost) else None

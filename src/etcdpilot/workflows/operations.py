@@ -6,7 +6,6 @@ from collections.abc import AsyncGenerator, Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.restores import require_none_begun
@@ -105,7 +104,7 @@ async def start(context: ClusterContext) -> Plan:
     inputs = await look_at_whole_cluster(context)
     whole = planned(context, inputs)
     if not inputs.has_formed:
-        if context.wanted.kind is HostKind.LOCAL:
+        if context.wanted.abilities.is_created_by_up:
             return whole
         raise Refused(
             f"{context.wanted.name} does not exist yet, and `up` cannot create it on other machines.",

@@ -106,6 +106,7 @@ def may_be_a_copy(file: StoredFile) -> bool:
 async def trusted_by_members(wanted: ClusterSpec) -> tuple[bytes, ...]:
     """What each host that can be reached has as the authorities of clients. HostFailed if none can
     be. Empty without TLS."""
+    from etcdpilot.drivers.choosing import driver_of
     from etcdpilot.hosts.cluster_hosts import hosts_of
 
     if not wanted.encrypted:
@@ -113,10 +114,8 @@ async def trusted_by_members(wanted: ClusterSpec) -> tuple[bytes, ...]:
     hosts = hosts_of(wanted)
 
     async def read(member: MemberSpec) -> bytes:
-        content = bytearray()
-        host = await hosts.host(member.name)
-        await host.fetch(wanted.certificate_paths(member).client_ca, content.extend)
-        return bytes(content)
+        driver = driver_of(wanted, member.name, hosts)
+        return await driver.read(wanted.certificate_paths(member).client_ca)
 
     try:
         found = await asyncio.gather(*map(read, wanted.members), return_exceptions=True)

@@ -1,0 +1,1 @@
+"""The half of each platform that does I/O: observes and changes one member."""

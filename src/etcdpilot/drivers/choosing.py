@@ -1,0 +1,21 @@
+"""The driver of a member."""
+
+from __future__ import annotations
+
+from etcdpilot.drivers.interface import Driver
+from etcdpilot.drivers.local import LocalDriver
+from etcdpilot.drivers.systemd import SystemdDriver
+from etcdpilot.hosts.cluster_hosts import ClusterHosts, not_managed
+from etcdpilot.model.cluster import ClusterSpec, HostKind
+
+
+def driver_of(wanted: ClusterSpec, name: str, hosts: ClusterHosts) -> Driver:
+    """Connects when it is first used. HostFailed for a member of an external cluster."""
+    member = wanted.machine(name)
+    match wanted.kind:
+        case HostKind.LOCAL:
+            return LocalDriver(wanted, member, name, hosts)
+        case HostKind.SSH:
+            return SystemdDriver(wanted, member, name, hosts)
+        case HostKind.EXTERNAL:
+            raise not_managed(member)

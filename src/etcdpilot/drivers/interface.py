@@ -1,0 +1,114 @@
+"""What observing and applying can do with one member, on every platform.
+
+All calls raise HostFailed if the member's place cannot be reached, or a change fails there. Nothing
+here deletes data. Steps that only a platform with a certain ability gets, such as installing
+binaries or starting timers, are not here: they use the `Host`.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.files import FileSpec, FileToWrite
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.observation import HostObservation
+from etcdpilot.model.restoring import RestoreSource
+
+
+class Driver(ABC):
+    # Observing.
+
+    @abstractmethod
+    async def observe(self, files: Iterable[FileSpec]) -> HostObservation:
+        """Everything that planning needs. `files`: those that the member should have."""
+
+    @abstractmethod
+    async def inspect(
+        self, texts: Sequence[str] = (), digests: Sequence[str] = (), *, log: bool = False
+    ) -> HostObservation:
+        """Its process, its data, and these files. `log`: with the end of its log even if it
+        runs."""
+
+    @abstractmethod
+    async def read(self, path: str) -> bytes:
+        """A small file. FileNotFoundError if it is missing."""
+
+    # Configuring and running.
+
+    @abstractmethod
+    async def configure(self, files: Sequence[FileToWrite], *, with_data: bool = False) -> None:
+        """Starts and stops nothing. `with_data`: also creates the place for its data."""
+
+    @abstractmethod
+    async def previous(self, coming: FileToWrite) -> FileToWrite | None:
+        """What undoes the writing of this file; None if it is new."""
+
+    @abstractmethod
+    async def configured_run(self) -> LastRun | None:
+        """The release that its next start uses, if `configure` decides that. None if a release is
+        installed in a step of its own."""
+
+    @abstractmethod
+    async def enable(self) -> None: ...
+
+    @abstractmethod
+    async def start(self) -> None:
+        """Does not wait until it is ready."""
+
+    @abstractmethod
+    async def restart(self) -> None:
+        """Waits until the old process has ended, not until the new one is ready."""
+
+    @abstractmethod
+    async def stop(self, *, stay_down: bool = False) -> None:
+        """Waits until its process has ended. `stay_down`: it does not start at the next boot."""
+
+    @abstractmethod
+    async def remove(self, files: tuple[str, ...]) -> None:
+        """Remove what etcdpilot has installed for it, but not its data. Can be repeated."""
+
+    # Its data.
+
+    @abstractmethod
+    async def set_aside(self, place: str, suffix: str) -> str:
+        """Keep the data under another name, which is returned. Empty if there is none."""
+
+    @abstractmethod
+    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
+        """Restore a snapshot next to its data, unless the restore `mark` has already done so.
+        `flags`: of `snapshot restore`."""
+
+    @abstractmethod
+    async def activate_data(self, mark: str) -> None:
+        """Make the restored data its own. HostFailed if it has other data."""
+
+    @abstractmethod
+    async def copy_data(self, into: Path) -> None:
+        """Copy its WAL and its database to a folder of this machine."""
+
+    @abstractmethod
+    async def data_size(self) -> int:
+        """Bytes of its database, with a snapshot that it is receiving."""
+
+    @abstractmethod
+    async def v2_data(self) -> Known[str] | Absent | Unknown:
+        """What etcdutl says about its data of the v2 API."""
+
+    # Its place in the network.
+
+    @abstractmethod
+    def listening(self, options: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
+        """Listen for peers with these options of etcd, before the member exists."""
+
+    @abstractmethod
+    async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:
+        """Empty if the member can connect to `url`; None if that cannot be checked."""
+
+    @abstractmethod
+    async def route_to(self, url: MemberUrl) -> str:
+        """A URL for this machine, whose connections arrive at `url` like those of the member."""

@@ -1,0 +1,86 @@
+"""A member that is a process of this machine, started by a script."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+from collections.abc import Iterable, Mapping
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import replace
+from pathlib import Path
+
+from etcdpilot.drivers.on_host import HostDriver
+from etcdpilot.hosts import v2_store
+from etcdpilot.hosts.listening import listening_here
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.files import FileSpec
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.observation import HostObservation
+from etcdpilot.model.versions import Version
+from etcdpilot.releases.local_binaries import version_of
+from etcdpilot.rendering.local_script import programs_in, script_path
+
+
+class LocalDriver(HostDriver):
+    def binaries(self) -> str:
+        return self.member.paths.bin
+
+    def may_run(self, directory: str) -> bool:
+        return True
+
+    async def observe(self, files: Iterable[FileSpec]) -> HostObservation:
+        host = await super().observe(files)
+        return host if host.process else replace(host, binary=self._release_of_stopped(host))
+
+    def _release_of_stopped(self, host: HostObservation) -> Known[Version] | Absent | Unknown:
+        """The one that it last ran, or else the one that its script starts."""
+        run = host.marker.value.last_run if isinstance(host.marker, Known) else None
+        script = host.file(script_path(self.member))
+        binaries = (run.programs if run else "") or (programs_in(script.text) if script else "")
+        if not binaries:
+            return Absent()
+        try:
+            return Known(version_of(Path(binaries) / "etcd"))
+        except SpecError as error:
+            return Unknown(f"{error.what} {error.why}".strip())
+
+    async def configured_run(self) -> LastRun | None:
+        try:
+            script = await self.read(script_path(self.member))
+        except FileNotFoundError:
+            return None
+        binaries = programs_in(script.decode(errors="replace"))
+        if not binaries:
+            return None
+        release = self.wanted.version if binaries == self.member.paths.bin else None
+        return LastRun(release or version_of(Path(binaries) / "etcd"), programs=binaries)
+
+    async def data_size(self) -> int:
+        total = 0
+        for path in Path(self.member.paths.data, "member", "snap").rglob("*"):
+            with suppress(OSError):  # etcd renames and removes files meanwhile
+                total += path.stat().st_size
+        return total
+
+    async def check_v2_store(self, etcdutl: str, data: str) -> str:
+        done = await asyncio.to_thread(
+            subprocess.run,
+            ["/bin/sh", "-c", v2_store.CHECK, "sh", *v2_store.arguments(etcdutl, data)],
+            capture_output=True,
+            text=True,
+            timeout=v2_store.SECONDS,
+            check=False,
+        )
+        return done.stdout.strip()
+
+    def listening(self, options: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
+        return listening_here(self.name, self.trial(options))
+
+    async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:
+        """No firewall is between members of one machine."""
+        return ""
+
+    async def route_to(self, url: MemberUrl) -> str:
+        return str(url)

@@ -1,0 +1,139 @@
+"""What local processes and systemd services have in common: both are on a `Host`."""
+
+from __future__ import annotations
+
+import posixpath
+from abc import abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from etcdpilot.drivers.host_facts import host_observation, question_for
+from etcdpilot.drivers.interface import Driver
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.hosts.freeing import Installation
+from etcdpilot.hosts.interface import Host, HostQuery, Restoration
+from etcdpilot.hosts.listening import Trial
+from etcdpilot.hosts.v2_store import FOUND, MISSING, NONE
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.files import FileSpec, FileToWrite
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.observation import HostObservation
+from etcdpilot.model.restoring import RestoreSource
+from etcdpilot.rendering.running import running_options
+from etcdpilot.rendering.schedule import timer_unit
+
+
+@dataclass(frozen=True)
+class HostDriver(Driver):
+    wanted: ClusterSpec
+    member: MemberSpec
+    name: str  # under which `hosts` knows its machine
+    hosts: ClusterHosts
+
+    async def host(self) -> Host:
+        return await self.hosts.host(self.name)
+
+    @abstractmethod
+    def binaries(self) -> str:
+        """The directory with the wanted release."""
+
+    @abstractmethod
+    def may_run(self, directory: str) -> bool:
+        """Whether etcdpilot may run binaries that it has found there."""
+
+    @abstractmethod
+    async def check_v2_store(self, etcdutl: str, data: str) -> str:
+        """The output of a script of `hosts/v2_store.py`."""
+
+    async def observe(self, files: Iterable[FileSpec]) -> HostObservation:
+        return await self._look(question_for(self.wanted, self.member, files))
+
+    async def inspect(
+        self, texts: Sequence[str] = (), digests: Sequence[str] = (), *, log: bool = False
+    ) -> HostObservation:
+        question = question_for(self.wanted, self.member, ())
+        files = tuple(dict.fromkeys((*digests, *texts)))
+        return await self._look(
+            replace(question, files=files, texts=tuple(texts), ports=(), peers=(), log=log)
+        )
+
+    async def _look(self, question: HostQuery) -> HostObservation:
+        return host_observation(await (await self.host()).look(question), self.member)
+
+    async def read(self, path: str) -> bytes:
+        content = bytearray()
+        await (await self.host()).fetch(path, content.extend)
+        return bytes(content)
+
+    async def configure(self, files: Sequence[FileToWrite], *, with_data: bool = False) -> None:
+        data = self.member.paths.data if with_data else ""
+        await (await self.host()).write(files, user=self.member.service.user, data=data)
+
+    async def previous(self, coming: FileToWrite) -> FileToWrite | None:
+        try:
+            return replace(coming, data=await self.read(coming.path))
+        except FileNotFoundError:
+            return None
+
+    async def enable(self) -> None:
+        await (await self.host()).enable(self.member.service.unit)
+
+    async def start(self) -> None:
+        await (await self.host()).start(self.member.service.unit)
+
+    async def restart(self) -> None:
+        await (await self.host()).restart(self.member.service.unit)
+
+    async def stop(self, *, stay_down: bool = False) -> None:
+        host = await self.host()
+        await (host.disable if stay_down else host.stop)(self.member.service.unit)
+
+    async def remove(self, files: tuple[str, ...]) -> None:
+        member, paths = self.member, self.member.paths
+        installed = Installation(
+            member.service.unit, timer_unit(member), paths.bin, paths.library, paths.marker, files
+        )
+        await (await self.host()).free(installed)
+
+    async def set_aside(self, place: str, suffix: str) -> str:
+        return await (await self.host()).move_aside(place, suffix)
+
+    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
+        restoration = Restoration(
+            data=self.member.paths.data,
+            programs=self.binaries(),
+            flags=flags,
+            snapshot=source.path,
+            size=source.size,
+            mark=mark,
+            user=self.member.service.user,
+        )
+        await (await self.host()).prepare_data(restoration)
+
+    async def activate_data(self, mark: str) -> None:
+        host = await self.host()
+        await host.place_data(self.member.paths.data, mark, user=self.member.service.user)
+
+    async def copy_data(self, into: Path) -> None:
+        await (await self.host()).copy_data(self.member.paths.data, into)
+
+    async def v2_data(self) -> Known[str] | Absent | Unknown:
+        """Asks the etcdutl of the release that runs, about the data with which it runs."""
+        binaries, data = self.member.paths.bin, self.member.paths.data
+        if process := (await self.inspect()).process:
+            directory = posixpath.dirname(process.executable)
+            binaries = directory if self.may_run(directory) else binaries
+            data = running_options(process).get("data-dir", data)
+        said = await self.check_v2_store(f"{binaries}/etcdutl", data)
+        if said == NONE:
+            return Absent()
+        if said == MISSING:
+            return Unknown(f"There is no etcdutl in {binaries}.")
+        return (
+            Known(said.removeprefix("Error: ")) if FOUND in said else Unknown(f"etcdutl: {said}.")
+        )
+
+    def trial(self, options: Mapping[str, str]) -> Trial:
+        paths = self.member.paths
+        return Trial(f"{paths.bin}/etcd", f"{paths.data}.probe", dict(options))

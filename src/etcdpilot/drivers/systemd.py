@@ -1,0 +1,71 @@
+"""A member that is a systemd service of a machine that is reached with SSH."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+from etcdpilot.drivers.on_host import HostDriver
+from etcdpilot.hosts import listening, v2_store
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.files import FileToWrite
+from etcdpilot.model.last_run import LastRun
+from etcdpilot.rendering.unit import unit_path
+
+# $1 a directory.
+SIZE = 'du -sb -- "$1" 2>/dev/null | cut -f 1'
+
+
+class SystemdDriver(HostDriver):
+    def binaries(self) -> str:
+        return f"{self.member.paths.library}/etcd-{self.wanted.version}"
+
+    def may_run(self, directory: str) -> bool:
+        """Only what root has installed, because it runs as root."""
+        return directory.startswith(f"{self.member.paths.library}/")
+
+    async def previous(self, coming: FileToWrite) -> FileToWrite | None:
+        """The unit of a package is elsewhere. One text can contain it and all its drop-ins."""
+        if coming.path != unit_path(self.member):
+            return await super().previous(coming)
+        service = (await self.inspect()).service
+        try:
+            parts = [
+                await self.read(each) for each in (service.fragment, *service.drop_ins) if each
+            ]
+        except FileNotFoundError:
+            return None
+        end = b"\n" if len(parts) > 1 else b""
+        return replace(coming, data=b"".join(part + end for part in parts)) if parts else None
+
+    async def configured_run(self) -> LastRun | None:
+        return None
+
+    async def data_size(self) -> int:
+        host, directory = await self.hosts.ssh(self.name), f"{self.member.paths.data}/member/snap"
+        return int(await host.shell.run("measuring its data", SIZE, directory, changes=False) or 0)
+
+    async def check_v2_store(self, etcdutl: str, data: str) -> str:
+        output = await (await self.hosts.ssh(self.name)).shell.run(
+            "looking for data of the v2 API",
+            v2_store.CHECK_AS_ROOT,
+            *v2_store.arguments(etcdutl, data),
+            patience=v2_store.SECONDS,
+            changes=False,
+        )
+        return output.decode(errors="replace").strip()
+
+    @asynccontextmanager
+    async def listening(self, options: Mapping[str, str]) -> AsyncIterator[None]:
+        host, arguments = await self.hosts.ssh(self.name), listening.arguments(self.trial(options))
+        async with host.shell.hold("starting a temporary etcd", listening.LISTEN, *arguments):
+            yield
+
+    async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:
+        host = await self.hosts.ssh(self.name)
+        return await host.why_it_does_not_reach(url.host, url.port, seconds)
+
+    async def route_to(self, url: MemberUrl) -> str:
+        host = await self.hosts.ssh(self.name)
+        return f"{url.scheme}://127.0.0.1:{await host.tunnel(url.host, url.port)}"
