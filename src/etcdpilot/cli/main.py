@@ -216,7 +216,7 @@ def main(ctx: click.Context, file: str | None, state: str | None, output: str | 
     """Build and operate highly available etcd clusters."""
     if os.environ.get("NO_COLOR"):
         ctx.color = False
-    ctx.obj = {"file": file, "state": state, "output": output, "unhealthy": None}
+    ctx.ensure_object(dict).update(file=file, state=state, output=output, unhealthy=None)
     listener.set(show_progress)
 
 
@@ -257,9 +257,10 @@ def run() -> NoReturn:
 
 def run_command() -> int:
     """Run the command and return its exit code."""
+    call: dict[str, object] = {}  # outlives click's contexts
     try:
         try:
-            code = main(standalone_mode=False)
+            code = main(standalone_mode=False, obj=call)
         finally:
             report(None)
     except SystemExit as ended:
@@ -277,13 +278,13 @@ def run_command() -> int:
     except EtcdpilotError as error:
         from etcdpilot.console.errors import show
 
-        show(error)
+        show(error, call)
         code = error.exit_code
     except Exception as error:
         from etcdpilot.console.errors import show, unforeseen
 
         text = unforeseen(error)
-        show(text)
+        show(text, call)
         code = text.exit_code
     return code if isinstance(code, int) else 0
 

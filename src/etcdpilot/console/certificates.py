@@ -9,7 +9,9 @@ from typing import Any
 
 import click
 
+from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.text import clean, columns, mark, marked, more_about
+from etcdpilot.model.advice import remedy_fields
 from etcdpilot.model.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.certificates import name_text
 from etcdpilot.model.findings import Finding
@@ -92,7 +94,7 @@ def state_of(row: CertificateRow) -> str:
 
 def finding_lines(finding: Finding) -> Iterator[str]:
     yield click.style(clean(str(finding)), fg="red" if finding.severity.rank < 2 else "yellow")
-    yield from (f"    {clean(part)}" for part in (finding.why, finding.remedy) if part)
+    yield from (f"    {clean(shown(part))}" for part in (finding.why, finding.remedy) if part)
 
 
 def report_document(report: CertificateReport) -> str:
@@ -135,7 +137,7 @@ def row_document(row: CertificateRow, now: datetime) -> dict[str, Any]:
                 "severity": each.severity.value,
                 "what": each.what,
                 "why": each.why,
-                "remedy": each.remedy,
+                **remedy_fields(each.remedy, selection()),
             }
             for each in row.findings
         ],

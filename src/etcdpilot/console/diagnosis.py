@@ -13,6 +13,7 @@ import click
 from etcdpilot.console.documents import finding_document, line
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, mark, more_about, plural, wrapped
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.findings import Finding, Severity
 
@@ -67,7 +68,7 @@ def finding_text(finding: Finding) -> str:
     if finding.why:
         lines.append(wrapped("  ", clean(finding.why)))
     if finding.remedy:
-        lines.append(wrapped("  To do: ", clean(finding.remedy)))
+        lines.append(wrapped("  To do: ", Remedy(finding.remedy)))
     return "\n".join(lines)
 
 

@@ -10,6 +10,7 @@ from html import escape
 from pathlib import Path
 
 from etcdpilot import __version__
+from etcdpilot.console.advice import shown
 from etcdpilot.console.diagnosis import counted
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, size
@@ -52,7 +53,7 @@ def markdown_report(diagnosis: Diagnosis) -> str:
         parts.append(f"## {heading(finding)}")
         parts += [text for text in (finding.what, finding.why) if text]
         if finding.remedy:
-            parts.append(f"**What to do:** {finding.remedy}")
+            parts.append(f"**What to do:** {shown(finding.remedy)}")
     rows = [HEADS, ("---",) * len(HEADS), *(cells(each, evidence) for each in evidence.members)]
     parts += ["## Members", "\n".join(f"| {' | '.join(row)} |" for row in rows)]
     if diagnosis.unchecked:
@@ -96,7 +97,9 @@ def html_finding(finding: Finding) -> str:
     severity = finding.severity.value
     paragraphs = [finding.what, finding.why]
     text = "".join(f"<p>{marked_up(each)}</p>" for each in paragraphs if each)
-    remedy = f"<p><b>What to do:</b> {marked_up(finding.remedy)}</p>" if finding.remedy else ""
+    remedy = (
+        f"<p><b>What to do:</b> {marked_up(shown(finding.remedy))}</p>" if finding.remedy else ""
+    )
     where = escape(clean(finding.where))
     return (
         f'<section class="{severity}"><p><span class="label">{severity.capitalize()}: {where}</span> '

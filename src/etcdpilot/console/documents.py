@@ -10,7 +10,10 @@ from datetime import datetime
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
+from etcdpilot.console.advice import selection, shown
+from etcdpilot.model.advice import Remedy, remedy_fields, rendered
 from etcdpilot.model.membership import Membership
+from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:  # most commands that import this module need neither plans nor steps
     from etcdpilot.model.events import Event
@@ -30,7 +33,7 @@ def line(document: object) -> str:
     return json.dumps(document, default=plain)
 
 
-def status_document(status: Status) -> dict[str, Any]:
+def status_document(status: Status, cluster: Selection | None = None) -> dict[str, Any]:
     backups = status.backups
     has_backups = backups is not None and (
         backups.newest is not None or backups.wanted_every is not None
@@ -48,18 +51,19 @@ def status_document(status: Status) -> dict[str, Any]:
             "alarms": list(status.alarms),
         },
         "members": [member_document(row) for row in status.members],
-        "worst": finding_document(status.worst) if status.worst else None,
+        "worst": finding_document(status.worst, cluster) if status.worst else None,
     } | ({"backups": backups_document(backups)} if backups is not None and has_backups else {})
 
 
-def finding_document(finding: Finding) -> dict[str, Any]:
+def finding_document(finding: Finding, cluster: Selection | None = None) -> dict[str, Any]:
+    """`cluster`: if it is not that of the running command."""
     return {
         "rule": finding.rule,
         "severity": finding.severity.value,
         "where": finding.where,
         "what": finding.what,
         "why": finding.why,
-        "remedy": finding.remedy,
+        **remedy_fields(finding.remedy, cluster or selection()),
     }
 
 
@@ -99,7 +103,8 @@ def health_document(health: Health) -> dict[str, Any]:
     return {"healthy": health.healthy, "proofs": [asdict(proof) for proof in health.proofs]}
 
 
-def plan_document(plan: Plan) -> dict[str, Any]:
+def plan_document(plan: Plan, cluster: Selection | None = None) -> dict[str, Any]:
+    cluster = cluster or selection()
     return {
         "cluster": plan.cluster,
         "changes": not plan.changes_nothing,
@@ -108,8 +113,8 @@ def plan_document(plan: Plan) -> dict[str, Any]:
             {**step_document(each.step), "leaves": membership_document(each.leaves)}
             for each in plan.steps
         ],
-        "refusals": [asdict(refusal) for refusal in plan.refusals],
-        "warnings": list(plan.warnings),
+        "refusals": [asdict(each) | remedy_fields(each.remedy, cluster) for each in plan.refusals],
+        "warnings": [rendered(each, cluster) for each in plan.warnings],
         "files": [asdict(change) for change in plan.changes],
     }
 
@@ -148,6 +153,8 @@ def event_line(event: Event) -> str:
 
 
 def plain(value: object) -> object:
+    if isinstance(value, Remedy):
+        return shown(value)
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, datetime):

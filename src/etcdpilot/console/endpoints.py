@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.advice import select, selection
 from etcdpilot.console.selecting import (
     Command,
     NoClusterFile,
@@ -26,6 +27,7 @@ from etcdpilot.console.suggestions import remember_external
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.cluster import ClientAccess
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
@@ -55,6 +57,17 @@ class ExternalCluster:
         """The endpoints with a scheme, which is optional in etcdctl."""
         scheme = "https" if self.cacert or self.cert else "http"
         return tuple(each if "://" in each else f"{scheme}://{each}" for each in self.endpoints)
+
+    def selection(self, of_file: Selection) -> Selection:
+        """`of_file` with these options, but without the password."""
+        return replace(
+            of_file,
+            endpoints=",".join(self.endpoints),
+            cacert=self.cacert or "",
+            cert=self.cert or "",
+            key=self.key or "",
+            user=(self.user or "").partition(":")[0],
+        )
 
     def config(self) -> ClientConfig:
         """Raises SpecError if the key of the certificate or the password of the user is missing."""
@@ -145,6 +158,7 @@ def choose_cluster(
     variables = from_variables(os.environ)
     if external.endpoints:
         remember_external(words_to_select(None, external))
+        select(external.selection(Selection()))
         return external.completed(variables)
     if file is None:
         try:
@@ -168,6 +182,7 @@ def from_file(
 ) -> SelectedCluster | ExternalCluster:
     """The cluster of a cluster file. For an external cluster, options override the file."""
     chosen = select_cluster(file, state, needs_hosts=False)
+    select(external.selection(selection()))
     access = chosen.wanted.access
     if access is not None:
         written = ExternalCluster(

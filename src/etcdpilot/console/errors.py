@@ -11,14 +11,21 @@ import sys
 
 import click
 
+from etcdpilot.console.advice import selection
 from etcdpilot.console.suggestions import completed
-from etcdpilot.console.text import clean, more_about, wrapped
+from etcdpilot.console.text import clean, indented, more_about, wrapped
+from etcdpilot.model.advice import Remedy, remedy_fields, rendered
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, InternalError, SpecError
+from etcdpilot.model.selection import Selection
 
 
-def show(error: EtcdpilotError) -> None:
+def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
+    """`call`: the object of click's contexts, if they have ended."""
+    cluster = selection(call)
     if wants_json():
-        print(json.dumps({"error": document(error)}))  # in one line, as the events before it
+        print(
+            json.dumps({"error": document(error, cluster)})
+        )  # in one line, as the events before it
         return
     click.secho(
         wrapped("✗ ", error.what, err=True),
@@ -29,9 +36,8 @@ def show(error: EtcdpilotError) -> None:
     if isinstance(error, SpecError):
         for problem in error.problems:
             click.echo(wrapped("  ", clean(str(problem)), err=True), err=True)
-    for part in (error.why, error.remedy):
-        for line in completed(part).splitlines():
-            click.echo(wrapped("  ", line, err=True), err=True)
+    for line in indented("  ", Remedy(error.why, error.advice), err=True, cluster=cluster):
+        click.echo(line, err=True)
     if error.what.endswith("]") and (codes := re.findall(r"\[(I\d+)\]$", error.what)):
         click.echo(f"  {more_about(codes)}", err=True)
 
@@ -76,11 +82,12 @@ def save_traceback(error: Exception) -> str:
         return f"no file, because it could not be written ({unwritable.strerror})"
 
 
-def document(error: EtcdpilotError) -> dict[str, object]:
+def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
     found: dict[str, object] = {
         "what": error.what,
         "why": error.why,
-        "remedy": completed(error.remedy),
+        **remedy_fields(error.advice, cluster),
+        "remedy": completed(rendered(error.advice, cluster)),
         "exit_code": error.exit_code,
     }
     if isinstance(error, SpecError):

@@ -6,6 +6,8 @@ from typing import Any
 
 import click
 
+TYPED = "etcdpilot.typed"  # in `Context.meta`: the words after the name of the command
+
 # What other programs call our commands. One with a space is complete; others are looked up.
 OTHER_NAMES = {
     **{
@@ -37,7 +39,7 @@ class SuggestingGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        name = args[0]
+        name, ctx.meta[TYPED] = args[0], args[1:]
         known = self.list_commands(ctx)
         if name in known or name.startswith("-") or ctx.resilient_parsing:
             return super().resolve_command(ctx, args)

@@ -9,8 +9,9 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.text import clean, mark, plural, wrapped
-from etcdpilot.model.codec import encode
+from etcdpilot.console.advice import selection
+from etcdpilot.console.text import clean, indented, mark, plural, wrapped
+from etcdpilot.model.advice import Remedy, remedy_fields
 from etcdpilot.model.health import Health
 from etcdpilot.model.maintenance import (
     EVERY_RUN,
@@ -70,8 +71,7 @@ def trouble_lines(troubles: Sequence[Trouble]) -> list[str]:
     lines = ["", f"{plural(len(troubles), 'problem needs', 'problems need')} you:"]
     for each in troubles:
         lines += ["", wrapped("  ", clean(each.what))]
-        lines += [wrapped("    ", clean(line)) for line in each.why.splitlines()]
-        lines += [wrapped("    ", clean(line)) for line in each.remedy.splitlines()]
+        lines += indented("    ", Remedy(each.why, each.remedy))
     return lines
 
 
@@ -145,5 +145,6 @@ def record_document(
     }
 
 
-def trouble_document(trouble: Trouble) -> dict[str, str]:
-    return {name: value for name, value in encode(trouble).items() if name != "is"}
+def trouble_document(trouble: Trouble) -> dict[str, Any]:
+    advice = remedy_fields(trouble.remedy, selection())
+    return {"key": trouble.key, "what": trouble.what, "why": trouble.why, **advice}

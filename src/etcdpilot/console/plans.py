@@ -16,6 +16,7 @@ from etcdpilot.console import suggestions
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import (
     clean,
+    indented,
     marked,
     more_about,
     plural,
@@ -23,6 +24,7 @@ from etcdpilot.console.text import (
     terminal_width,
     wrapped,
 )
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.events import Done, Event, Failed, PlanBecameStale, Planned, Started, Waiting
 from etcdpilot.model.membership import MemberState
@@ -153,7 +155,7 @@ def option_value(known: Option, value: str | None) -> str:
 
 
 def warning_lines(plan: Plan) -> list[str]:
-    return [wrapped("! ", clean(warning)) for warning in plan.warnings]
+    return [wrapped("! ", Remedy(warning)) for warning in plan.warnings]
 
 
 def agreement_text(plan: Plan, *, details: bool) -> str:
@@ -181,10 +183,9 @@ def diff_line(line: str) -> str:
 
 def refusal_lines(refusal: Refusal) -> list[str]:
     number = f" [{refusal.invariant}]" if refusal.invariant else ""
-    details = [line for part in (refusal.why, refusal.remedy) for line in part.splitlines()]
     return [
         click.style(wrapped("✗ ", clean(refusal.what) + number), fg="red"),
-        *(wrapped("  ", clean(line)) for line in details),
+        *indented("  ", Remedy(refusal.why, refusal.remedy)),
     ]
 
 

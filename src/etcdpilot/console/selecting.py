@@ -14,12 +14,14 @@ import click
 from click import get_current_context
 
 from etcdpilot.console import suggestions
+from etcdpilot.console.advice import select
 from etcdpilot.files.permissions import user_name
 from etcdpilot.files.reading import folder_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.interfaces import with_addresses
+from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder, state_root
 
 LOCAL_FOLDER = Path(".etcdpilot")
@@ -93,12 +95,18 @@ def select_cluster(
     usual = default_state(path, wanted.name)
     root = Path(state) if state else usual
     suggestions.remember(path, find_default(), None if root in (usual, default_root()) else root)
+    select_file(path, None if root in (usual, default_root()) else root)
     if state is None:
         refuse_copy(path, wanted, root)
     keep_owner(root)
     return SelectedCluster(
         path, with_addresses(wanted, StateFolder(root).addresses()), root, warnings
     )
+
+
+def select_file(file: Path, state: Path | None) -> None:
+    """Advice names this file from here on, unless every command finds it."""
+    select(Selection("" if file.absolute() == find_default() else str(file), str(state or "")))
 
 
 def is_link_to_cluster(link: Path, wanted: ClusterSpec) -> bool:

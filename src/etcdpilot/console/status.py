@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from textwrap import indent
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, mark, marked, size, wrapped
 from etcdpilot.diagnosing import returned
 from etcdpilot.model.cluster import ClusterSpec
@@ -63,7 +64,7 @@ def worst_text(status: Status) -> str:
     if found is None:
         return ""
     if found.rule == returned.RULE:
-        return f"{wrapped('! ', f'{clean(found.what)} {found.why}')}\n  {found.remedy}"
+        return f"{wrapped('! ', f'{clean(found.what)} {found.why}')}\n  {shown(found.remedy)}"
     more = "  To see all findings, and what to do, use `doctor` in place of `status`."
     if any(row.name == found.where and row.errors for row in status.members):
         return more  # `status_text` has said what is wrong with this member
@@ -94,7 +95,7 @@ def suggested_commands(status: Status, wanted: ClusterSpec) -> list[str]:
         f"If the machine of {name} is gone for good:\n    etcdpilot member replace {name} --host HOST"
         for name in down
     )
-    return [*lines, *(indent(workable(each, first), "  ") for each in replacing)]
+    return [*lines, *(indent(shown(workable(each, first)), "  ") for each in replacing)]
 
 
 def joining_commands(status: Status) -> list[str]:

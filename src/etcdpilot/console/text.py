@@ -8,6 +8,10 @@ from collections.abc import Iterable, Sequence
 
 import click
 
+from etcdpilot.console.advice import selection
+from etcdpilot.console.suggestions import completed
+from etcdpilot.model.advice import Advice, Remedy, cleaned, rendered
+from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean as clean
 from etcdpilot.model.sentences import listed
 
@@ -45,11 +49,14 @@ def terminal_width() -> int:
     return shutil.get_terminal_size((100, 24)).columns
 
 
-def wrapped(start: str, text: str, *, err: bool = False) -> str:
+def wrapped(start: str, text: Advice, *, err: bool = False) -> str:
     """`text` after `start`. On a terminal, a long line continues below the beginning of the text.
 
     In a pipe it stays whole, and so does an indented line: it is a command to copy.
     """
+    if isinstance(text, Remedy):
+        text = completed(rendered(cleaned(text), selection(), space=UNBROKEN))
+        return wrapped(start, text, err=err).replace(UNBROKEN, " ")
     if "\n" in text:
         first, *others = text.splitlines()
         below = (line if line.startswith(" ") else wrapped("  ", line, err=err) for line in others)
@@ -71,6 +78,14 @@ def wrapped(start: str, text: str, *, err: bool = False) -> str:
     )
     whole = COMMAND.sub(lambda found: found[0].replace(" ", UNBROKEN), text)
     return lines.fill(whole).replace(UNBROKEN, " ")
+
+
+def indented(
+    start: str, advice: Advice, *, err: bool = False, cluster: Selection | None = None
+) -> list[str]:
+    """Each line after `start`, wrapped."""
+    text = completed(rendered(cleaned(advice), cluster or selection(), space=UNBROKEN))
+    return [wrapped(start, line, err=err).replace(UNBROKEN, " ") for line in text.splitlines()]
 
 
 def columns(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

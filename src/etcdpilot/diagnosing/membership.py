@@ -25,6 +25,7 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -78,7 +79,7 @@ def without_majority(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
 
 
-def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, str]:
+def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Advice]:
     """Why the member is down, and what to do. From the best source: what keeps `apply` from
     starting the member, its log, its host, or the attempt to connect."""
     refusal = obstacle(member.name, evidence)

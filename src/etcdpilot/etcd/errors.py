@@ -10,6 +10,7 @@ import re
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import ClusterFailed
 
 # "failed to connect to all addresses; last error: UNKNOWN: ipv4:10.0.1.10:2379: Failed to connect
@@ -74,7 +75,7 @@ class EtcdError(ClusterFailed):
     the last one led to this error."""
 
     def __init__(
-        self, call: str, what: str, *failures: Failure, why: str = "", remedy: str = ""
+        self, call: str, what: str, *failures: Failure, why: str = "", remedy: Advice = ""
     ) -> None:
         super().__init__(
             what, why=why or "\n".join(str(failure) for failure in failures), remedy=remedy
@@ -123,7 +124,7 @@ class Compacted(Rejected):
     does not report it."""
 
     def __init__(
-        self, call: str, what: str, *failures: Failure, revision: int = 0, remedy: str = ""
+        self, call: str, what: str, *failures: Failure, revision: int = 0, remedy: Advice = ""
     ) -> None:
         super().__init__(call, what, *failures, remedy=remedy)
         self.revision = revision

@@ -20,6 +20,7 @@ from functools import cache
 from pathlib import Path, PurePath
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import Refused, SpecError
 
 # Directories, separated by colons, whose permissions are not checked.
@@ -39,7 +40,7 @@ class Weakness:
 
     place: str
     why: str
-    remedy: str
+    remedy: Advice
 
 
 def require_trusted(path: Path, what: str, *, there: bool = False) -> None:

@@ -13,6 +13,7 @@ from etcdpilot.hosts.connection_errors import REACHING, unreachable
 from etcdpilot.hosts.lock import CHECK, LOST, NO_CHECK, Lock
 from etcdpilot.hosts.login import SshLogin, log_in
 from etcdpilot.hosts.preopened_shell import PreopenedShell, Process, script_line, waiting_shell
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import HostFailed, LockLost
 from etcdpilot.model.locks import printable
 
@@ -199,7 +200,7 @@ class Shell:
             "Run the same command again. It continues where it stopped.",
         )
 
-    def _failed(self, doing: str, why: str, remedy: str) -> HostFailed:
+    def _failed(self, doing: str, why: str, remedy: Advice) -> HostFailed:
         return HostFailed(
             self.name,
             f"{self.name} ({self.login.host}) failed while {doing}.",

@@ -14,6 +14,8 @@ from enum import Enum
 from functools import cache
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
+from etcdpilot.model.advice import Part, Remedy
+
 PLAIN = (str, int, float, bool)
 TAG = "is"
 
@@ -44,6 +46,10 @@ def encode(value: object) -> Any:
         return value.total_seconds()
     if isinstance(value, tuple):
         return [encode(each) for each in value]
+    if isinstance(value, Remedy):
+        return (
+            {TAG: Remedy.__name__, "parts": encode(value.parts)} if value.commands else str(value)
+        )
     if is_dataclass(value) and not isinstance(value, type):
         return {TAG: type(value).__name__} | {
             each.name: encode(getattr(value, each.name)) for each in fields(value)
@@ -60,6 +66,8 @@ def decode(kind: Any, document: Any) -> Any:
         return of_tuple(get_args(kind), document)
     if kind is type(None) or kind in PLAIN:
         return of_plain(kind, document)
+    if kind is Remedy and isinstance(document, dict):
+        return Remedy(decode(tuple[Part, ...], document.get("parts")))
     try:
         if issubclass(kind, Enum):
             return kind(document)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, cleaned
 from etcdpilot.model.sentences import clean
 
 
@@ -19,9 +20,18 @@ class EtcdpilotError(Exception):
 
     exit_code: ClassVar[int] = 1
 
-    def __init__(self, what: str, *, why: str = "", remedy: str = "") -> None:
-        self.what, self.why, self.remedy = clean(what), clean(why), clean(remedy)
+    def __init__(self, what: str, *, why: str = "", remedy: Advice = "") -> None:
+        self.what, self.why, self.advice = clean(what), clean(why), cleaned(remedy)
         super().__init__(self.what)
+
+    @property
+    def remedy(self) -> str:
+        """`advice` as text, for programs that use etcdpilot as a library."""
+        return str(self.advice)
+
+    @remedy.setter
+    def remedy(self, text: str) -> None:
+        self.advice = cleaned(text)
 
     def __str__(self) -> str:
         return "\n".join(part for part in (self.what, self.why, self.remedy) if part)
@@ -49,7 +59,7 @@ class SpecError(EtcdpilotError):
     exit_code = 2
 
     def __init__(
-        self, what: str, *, why: str = "", remedy: str = "", problems: tuple[Problem, ...] = ()
+        self, what: str, *, why: str = "", remedy: Advice = "", problems: tuple[Problem, ...] = ()
     ) -> None:
         super().__init__(what, why=why, remedy=remedy)
         self.problems = problems
@@ -103,7 +113,7 @@ class HostFailed(EtcdpilotError):
 
     exit_code = 5
 
-    def __init__(self, host: str, what: str, *, why: str = "", remedy: str = "") -> None:
+    def __init__(self, host: str, what: str, *, why: str = "", remedy: Advice = "") -> None:
         super().__init__(what, why=why, remedy=remedy)
         self.host = host
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 
 
 class Severity(Enum):
@@ -35,7 +36,7 @@ class Finding:
     where: str
     what: str
     why: str = ""
-    remedy: str = ""
+    remedy: Advice = ""
     stops: bool = False  # the cluster would not work with it, so a plan is refused
 
     def __str__(self) -> str:

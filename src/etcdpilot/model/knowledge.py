@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Generic, TypeVar
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -29,4 +30,4 @@ class Unknown:
     """It could not be read. `why` and `remedy` are texts for the user."""
 
     why: str
-    remedy: str = ""
+    remedy: Advice = ""

@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 
 
 class Task(Enum):
@@ -35,7 +36,7 @@ class Trouble:
     key: str
     what: str
     why: str = ""
-    remedy: str = ""
+    remedy: Advice = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 
 
 class Event(Enum):
@@ -29,7 +30,7 @@ class Notice:
     key: str
     what: str
     why: str = ""
-    remedy: str = ""
+    remedy: Advice = ""
     task: str = ""
 
 

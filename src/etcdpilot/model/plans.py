@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Refused
@@ -75,7 +76,7 @@ class Refusal:
 
     what: str
     why: str
-    remedy: str
+    remedy: Advice
     invariant: str = ""
     members: tuple[str, ...] = ()
 
@@ -104,7 +105,7 @@ class Plan:
     start: Membership
     steps: tuple[PlannedStep, ...]
     refusals: tuple[Refusal, ...] = ()
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[Advice, ...] = ()
     changes: tuple[FileChange, ...] = ()
     new_client_urls: bool = False  # programs that have a list of them need another one
     continues: bool = False  # the rest can be planned only after these steps

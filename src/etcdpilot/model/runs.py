@@ -8,6 +8,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.membership import Membership, Quorum
 from etcdpilot.model.plans import Plan, PlannedStep
 
@@ -33,8 +34,8 @@ class PlanOutline:
     start: Quorum
     members: tuple[tuple[str, str], ...]
     steps: tuple[OutlinedStep, ...]
-    refusals: tuple[tuple[str, str, str, str], ...] = ()  # what, why, remedy, code
-    warnings: tuple[str, ...] = ()
+    refusals: tuple[tuple[str, str, Advice, str], ...] = ()  # what, why, remedy, code
+    warnings: tuple[Advice, ...] = ()
     files: tuple[tuple[str, str, str], ...] = ()  # member, path, what
 
 

@@ -69,8 +69,12 @@ def plan_from_document(document: object) -> Plan:
 
 
 def without_secrets(plan: Plan) -> Plan:
+    """Its advice becomes text, which is how all releases store it."""
     return replace(
-        plan, steps=tuple(replace(each, step=withheld(each.step)) for each in plan.steps)
+        plan,
+        steps=tuple(replace(each, step=withheld(each.step)) for each in plan.steps),
+        refusals=tuple(replace(each, remedy=str(each.remedy)) for each in plan.refusals),
+        warnings=tuple(map(str, plan.warnings)),
     )
 
 

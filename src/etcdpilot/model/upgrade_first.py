@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterable
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.cluster import ClusterSpec, Directory
 from etcdpilot.model.releases import OLDEST_TO_UPGRADE
 from etcdpilot.model.versions import Version
@@ -86,6 +87,6 @@ class UpgradeFirst:
         return f"    etcdpilot {words} {self.options}".rstrip()
 
 
-def workable(advice: str, first: UpgradeFirst | None) -> str:
+def workable(advice: Advice, first: UpgradeFirst | None) -> Advice:
     """The advice as it works for this cluster. `first` is None if it has learners."""
-    return first.corrected(advice) if first else advice
+    return first.corrected(str(advice)) if first else advice

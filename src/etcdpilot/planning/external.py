@@ -18,7 +18,9 @@ COMMANDS = {
 
 
 def without_hosts(plan: Plan) -> Plan:
-    refusals = (replace(each, remedy=for_external_cluster(each.remedy)) for each in plan.refusals)
+    refusals = (
+        replace(each, remedy=for_external_cluster(str(each.remedy))) for each in plan.refusals
+    )
     return replace(plan, refusals=tuple(refusals))
 
 

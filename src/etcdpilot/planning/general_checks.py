@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Literal
 
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import Step
@@ -90,7 +91,7 @@ def plan_of(
     inputs: PlanningInput,
     steps: Iterable[Step] = (),
     refusals: Iterable[Refusal] = (),
-    warnings: Iterable[str] = (),
+    warnings: Iterable[Advice] = (),
     *,
     without: OptOuts | None = None,
 ) -> Plan:

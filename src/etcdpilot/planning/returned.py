@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import MemberState
@@ -91,7 +92,7 @@ def with_way_to_stop_returned(plan: Plan, inputs: PlanningInput) -> Plan:
     if not plan.refusals:
         return plan
     first, *others = plan.refusals
-    first = replace(first, remedy="\n".join((first.remedy, *ways_to_stop(inputs))))
+    first = replace(first, remedy=Remedy(first.remedy, *ways_to_stop(inputs)))
     return replace(plan, refusals=(first, *others))
 
 

@@ -16,6 +16,7 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.cluster import Archive
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.releases import NEWEST, choices, is_suitable
@@ -93,7 +94,9 @@ Any of these helps:
 
 
 def first_of(
-    attempts: Iterable[Attempt], failure: str = "No suitable etcd was found.", remedy: str = REMEDY
+    attempts: Iterable[Attempt],
+    failure: str = "No suitable etcd was found.",
+    remedy: Advice = REMEDY,
 ) -> LocalBinary:
     """The result of the first attempt that succeeds. Raises SpecError with all reasons if none
     does."""

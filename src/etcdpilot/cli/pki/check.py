@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.selecting import with_output
 from etcdpilot.console.text import clean
 
@@ -126,7 +127,7 @@ def file_lines(checked: CheckedFile) -> list[str]:
         lines += [f"    {clean(', '.join(facts.hosts))}"] if facts.hosts else []
     for finding in checked.findings:
         lines.append(f"  {finding.severity.value} {finding.rule} {clean(finding.what)}")
-        lines += [f"      {clean(part)}" for part in (finding.why, finding.remedy) if part]
+        lines += [f"      {clean(shown(part))}" for part in (finding.why, finding.remedy) if part]
     return lines or [f"{checked.file}: no certificate in it"]
 
 

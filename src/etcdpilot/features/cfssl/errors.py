@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import SpecError
 
 PARSE_CERTIFICATE = 1002
@@ -26,7 +27,7 @@ class CfsslError(SpecError):
 
     exit_code = 1
 
-    def __init__(self, code: int, message: str, *, why: str = "", remedy: str = "") -> None:
+    def __init__(self, code: int, message: str, *, why: str = "", remedy: Advice = "") -> None:
         super().__init__(message, why=why, remedy=remedy)
         self.code, self.message = code, message
 

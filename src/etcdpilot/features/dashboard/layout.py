@@ -256,8 +256,8 @@ def finding_view(finding: Finding, cluster: WatchedCluster, *, changes: bool) ->
         "li",
         head,
         why,
-        list(paragraphs(finding.remedy, cluster)),
-        plan_link(finding.remedy, cluster) if changes else None,
+        list(paragraphs(str(finding.remedy), cluster)),
+        plan_link(str(finding.remedy), cluster) if changes else None,
         tag("p", f"{finding.rule}: etcdpilot explain {finding.rule}", class_="code"),
     )
 

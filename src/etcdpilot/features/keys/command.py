@@ -62,9 +62,9 @@ def get(
     secrets: bool,
 ) -> None:
     """Show a key and its value. Exits with 1 if the key does not exist."""
-    from etcdpilot.features.keys.reading import Selection
+    from etcdpilot.features.keys.reading import KeySelection
 
-    wanted = Selection(only(names, "get", optional=prefix), prefix, revision, limit, keys_only)
+    wanted = KeySelection(only(names, "get", optional=prefix), prefix, revision, limit, keys_only)
     count = asyncio.run(show_keys(where, wanted, output, raw=raw, secrets=secrets))
     if not count and output != "json" and not prefix:
         click.echo(f"The key {shown(wanted.key)} does not exist.", err=True)
@@ -238,9 +238,9 @@ def watch(
 ) -> None:
     """Watch for changes. Continues if a member fails. Reports when changes are missing because they
     were compacted. Ends with Ctrl-C."""
-    from etcdpilot.features.keys.reading import Selection
+    from etcdpilot.features.keys.reading import KeySelection
 
-    wanted = Selection(only(names, "watch", optional=prefix), prefix, revision)
+    wanted = KeySelection(only(names, "watch", optional=prefix), prefix, revision)
     asyncio.run(follow(where, wanted, output, previous=prev, secrets=secrets))
 
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class KeySelection:
     """`revision` 0 is the present one, `limit` 0 is all."""
 
     key: bytes
@@ -45,7 +45,7 @@ class Lost:
     until: int
 
 
-async def get(client: Client, wanted: Selection) -> KeyPage:
+async def get(client: Client, wanted: KeySelection) -> KeyPage:
     """One state of the store, read a few megabytes at a time."""
     if not wanted.prefix or wanted.limit:
         answer = await client.kv.range(
@@ -82,7 +82,7 @@ async def tree(client: Client, prefix: bytes, depth: int) -> Branch:
 
 async def watch(
     client: Client,
-    wanted: Selection,
+    wanted: KeySelection,
     *,
     previous: bool = False,
     begun: Callable[[], None] | None = None,
@@ -110,7 +110,7 @@ async def watch(
 
 async def export(client: Client, prefix: bytes, revision: int = 0) -> AsyncIterator[Line]:
     """The lines of an export: one state of the store, in the order of bytes."""
-    found = await get(client, Selection(prefix, prefix=True, revision=revision))
+    found = await get(client, KeySelection(prefix, prefix=True, revision=revision))
     yield Head(prefix, revision or found.header.revision, found.count)
     leases: set[int] = set()
     keys = 0

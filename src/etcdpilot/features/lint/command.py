@@ -12,6 +12,7 @@ import click
 
 from etcdpilot.console.selecting import with_output
 from etcdpilot.console.text import clean, more_about, plural
+from etcdpilot.model.advice import UNSELECTED, remedy_fields
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
@@ -130,7 +131,7 @@ def as_text(
             f"{place}: {each.severity.value} {each.rule} {clean(f'{each.option} {each.what}')}{only}"
         )
         lines += [f"    {clean(each.why)}"] if each.why and each.why != last else []
-        lines += [f"    {clean(each.remedy)}"] if each.remedy else []
+        lines += [f"    {clean(str(each.remedy))}"] if each.remedy else []
         last = each.why
     for old, new in changed:
         lines += ["", *(coloured(clean(line)) for line in difference(old, new))]
@@ -179,7 +180,7 @@ def as_document(
             "where": f"{each.place.document.name}:{each.place.line}",
             "what": each.what,
             "why": each.why,
-            "remedy": each.remedy,
+            **remedy_fields(each.remedy, UNSELECTED),
             "releases": each.releases,
         }
         for each in found

@@ -36,7 +36,7 @@ class Heredoc:
 
 
 @dataclass(frozen=True, slots=True)
-class Command:
+class ScriptCommand:
     """One simple command, with assignments before it."""
 
     words: tuple[Word, ...]
@@ -63,7 +63,7 @@ class Scanner:
         self.heredocs: list[Heredoc] = []
         self._without_end: set[str] = set()  # words for which no text ends in the rest
 
-    def commands(self) -> Iterator[Command]:
+    def commands(self) -> Iterator[ScriptCommand]:
         """All simple commands. `heredocs` is complete after the last one."""
         words: list[Word] = []
         waiting: list[Word] = []  # the words that end the next texts
@@ -76,7 +76,7 @@ class Scanner:
             if letter == "\n" or (letter in OPERATORS and not self.systemd and not redirection):
                 self.at += 1
                 if words:
-                    yield Command(tuple(words), reads_input)
+                    yield ScriptCommand(tuple(words), reads_input)
                 if any(word.text == "tee" for word in words[:2]):
                     output = output or words[-1].text
                 if letter == "\n":
@@ -95,7 +95,7 @@ class Scanner:
             else:
                 words.append(self.word())
         if words:
-            yield Command(tuple(words), reads_input)
+            yield ScriptCommand(tuple(words), reads_input)
 
     def _skips_space(self) -> bool:
         """Skip spaces, one continued line end, or one comment."""

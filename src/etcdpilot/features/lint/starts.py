@@ -21,7 +21,7 @@ from etcdpilot.features.lint.manifests import (
     with_separator,
 )
 from etcdpilot.features.lint.settings import EtcdStart, Setting, Source, flags_in
-from etcdpilot.features.lint.shell import Command, Scanner, Word
+from etcdpilot.features.lint.shell import Scanner, ScriptCommand, Word
 from etcdpilot.features.lint.texts import Document, Statement
 from etcdpilot.features.lint.units import (
     Unit,
@@ -45,7 +45,7 @@ class ShellCommand:
     inherits from the commands before it."""
 
     fragment: Fragment
-    command: Command
+    command: ScriptCommand
     words: tuple[Word, ...]
     environment: tuple[Setting, ...]
 

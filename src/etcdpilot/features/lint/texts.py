@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Severity
 
 
@@ -108,7 +109,7 @@ class LintFinding:
     option: str
     what: str
     why: str = ""
-    remedy: str = ""
+    remedy: Advice = ""
     releases: str = ""
     edits: tuple[Edit, ...] = ()
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from prometheus_client.core import GaugeMetricFamily
 
+from etcdpilot.console.advice import shown
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.answers import AlarmType
@@ -177,7 +178,7 @@ def of_findings(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
                 each.where,
                 SEVERITIES[each.severity],
                 EXPLANATIONS[each.rule].title if each.rule in EXPLANATIONS else each.rule,
-                " ".join(each.remedy.split()),
+                " ".join(shown(each.remedy).split()),
             ): 1
             for each in findings
         },

@@ -76,7 +76,7 @@ async def run_command(command: str, notice: Notice, name: str) -> None:
         "key": notice.key,
         "what": notice.what,
         "why": notice.why,
-        "remedy": notice.remedy,
+        "remedy": str(notice.remedy),
     }
     settings = {
         "ETCDPILOT_CLUSTER": name,
@@ -143,7 +143,7 @@ def send_with_apprise(file: str, notice: Notice, name: str) -> None:
     if not len(sender):
         raise failed(file, "It names no service to send to.")
     title = f"etcd cluster {name}: {notice.event.value}"
-    body = "\n\n".join(part for part in (notice.what, notice.why, notice.remedy) if part)
+    body = "\n\n".join(part for part in (notice.what, notice.why, str(notice.remedy)) if part)
     # Without the format, mail programs would show what a host has said as HTML, with its links.
     if not sender.notify(body=clean(body), title=title, body_format=apprise.NotifyFormat.TEXT):
         raise failed(file, "At least one service did not take the message.")

@@ -270,7 +270,7 @@ def plan_view(plan: PlanOutline, progress: Iterable[StepProgress] = ()) -> Html:
             )
         )
     before = tag("p", "Before: ", quorum_view(plan.start)) if plan.start.voters else None
-    warnings = [tag("p", label("warn", each)) for each in plan.warnings]
+    warnings = [tag("p", label("warn", str(each))) for each in plan.warnings]
     return joined(
         [warnings, before, tag("ol", items, class_="steps") if items else None, files_view(plan)]
     )

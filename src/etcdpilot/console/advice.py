@@ -1,0 +1,58 @@
+"""Shows advice for the cluster that this call has selected."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import click
+
+from etcdpilot.console.groups import TYPED
+from etcdpilot.console.suggestions import completed
+from etcdpilot.model.advice import Advice, rendered
+from etcdpilot.model.selection import Selection
+
+# A `Selection` has fields for these. The value of --user may contain a password.
+SELECTING = {"--file", "--state", "--endpoints", "--cacert", "--cert", "--key", "--user"}
+
+
+def selection(call: dict[str, Any] | None = None) -> Selection:
+    """That of the running command, or of `call`, the object of its contexts."""
+    ctx = click.get_current_context(silent=True)
+    found: Selection = (call or (ctx and ctx.obj) or {}).get("selection", Selection())
+    return found
+
+
+def select(cluster: Selection) -> None:
+    """From here on, the advice of the running command is about this cluster."""
+    ctx = click.get_current_context(silent=True)
+    if ctx is not None and ctx.obj is not None:
+        ctx.obj["selection"] = with_given(cluster, ctx)
+
+
+def with_given(cluster: Selection, ctx: click.Context) -> Selection:
+    """With the verb, the arguments and the other options on the command line."""
+    arguments: list[str] = []
+    options: list[tuple[str, str | None, bool]] = []
+    typed, _, _ = ctx.command.make_parser(ctx).parse_args([*ctx.meta.get(TYPED, ())])
+    for each in ctx.command.params:
+        name, value = max(each.opts, key=len), typed.get(each.name or "")
+        if not isinstance(value, str | int | list | tuple) or name in SELECTING:
+            continue
+        values = [str(one) for one in (value if isinstance(value, list | tuple) else [value])]
+        if not isinstance(each, click.Option):
+            arguments += values
+        elif each.is_flag:
+            options.append((name if value else (each.secondary_opts or [name])[0], None, False))
+        else:
+            options += [(name, one, each.multiple) for one in values]
+    verb = ctx.command_path.removeprefix(ctx.find_root().command_path).strip()
+    return replace(cluster, verb=verb, arguments=tuple(arguments), options=tuple(options))
+
+
+def shown(advice: Advice) -> str:
+    return completed(rendered(advice, selection()))
+
+
+def say(advice: Advice, *, err: bool = False) -> None:
+    click.echo(shown(advice), err=err)

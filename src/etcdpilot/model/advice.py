@@ -1,0 +1,276 @@
+"""Advice as values: a `Remedy` is text with `Command`s in it.
+
+    Remedy("If its machine is gone:", Command("member replace {} --host HOST", name))
+    "Run " + Command("apply") + " again."
+    "Read its log: " + Command.shell("journalctl -u {}", unit)
+
+Whoever gives advice does not know how the user has selected the cluster. Whoever shows it passes a
+`Selection` to `rendered`. An f-string would turn advice into text too early, so use `+`.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.selection import GROUPS, Selection
+from etcdpilot.model.sentences import clean
+
+INDENT = "    "
+PLACEHOLDER = re.compile(r"[A-Z][A-Z0-9:-]+(\.crt)?…?|…")
+UNSELECTED = Selection()
+
+
+@dataclass(frozen=True, slots=True)
+class Placeholder:
+    """A word that the user must replace, such as HOST."""
+
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class ShellSyntax:
+    """A word that the shell must interpret, such as `>`. All others are quoted."""
+
+    text: str
+
+
+Word = str | Placeholder | ShellSyntax
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """A command to suggest: `Command("member replace {} --host HOST", name)`.
+
+    The template is a literal without the word `etcdpilot`. Each `{}` takes a value, or a list of
+    them, which stays one word whatever it contains. Words in capitals are placeholders.
+    """
+
+    words: tuple[Word, ...] = ()
+    remark: str = ""  # follows a command that has its own line
+    ours: bool = True  # False: the first word is another program
+    again: bool = False  # if the user has just run this verb, what they gave is repeated
+    selects: bool = True  # False: it needs no cluster, such as for a backup in a file
+
+    def __init__(self, template: str = "", /, *values: object, **fields: Any) -> None:
+        words = tuple(words_of(template, values))
+        usual = {"words": words, "remark": "", "ours": True, "again": False, "selects": True}
+        for name, value in (usual | fields).items():
+            object.__setattr__(self, name, value)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return partial(Command, **{name: getattr(self, name) for name in self.__match_args__}), ()
+
+    @classmethod
+    def shell(cls, template: str, /, *values: object, remark: str = "") -> Command:
+        """A command of another program: `Command.shell("systemctl start {}", unit)`."""
+        return cls(template, *values, remark=remark, ours=False)
+
+    def plus(self, template: str, /, *values: object) -> Command:
+        return replace(self, words=(*self.words, *words_of(template, values)))
+
+    def option(self, name: str, /, *values: object) -> Command:
+        """With this option once for each value that is not None or empty."""
+        given = (str(each) for each in values if each not in (None, ""))
+        return self.plus("{}", [word for each in given for word in (name, each)])
+
+    @property
+    def verb(self) -> str:
+        """`member replace`; empty for another program."""
+        words = [each if isinstance(each, str) else each.text for each in self.words[:2]]
+        return " ".join(words if GROUPS.intersection(words[:1]) else words[:1]) if self.ours else ""
+
+    @property
+    def arguments(self) -> tuple[Word, ...]:
+        """The words after the verb."""
+        return self.words[len(self.verb.split()) :]
+
+    @property
+    def placeholders(self) -> tuple[str, ...]:
+        return tuple(each.text for each in self.words if isinstance(each, Placeholder))
+
+    def selected(self, selection: Selection) -> tuple[Word, ...]:
+        """All words. The options that select the cluster come before the command's own."""
+        if not self.ours:
+            return self.words
+        end = next((i for i, each in enumerate(self.words) if ends_options(each)), len(self.words))
+        own, rest = self.words[:end], self.words[end:]
+        first = next((i for i, each in enumerate(own) if is_option(each)), end)
+        leading, options = own[:first], own[first:]
+        given: list[Word] = []
+        if self.again and selection.verb == self.verb:
+            leading += selection.arguments[first - len(self.verb.split()) :]
+            given += selection.options_besides(options)
+        # `up NAME` and `up --members 5` make another cluster.
+        if self.selects and not (self.verb == "up" and self.arguments):
+            for name, value in selection.options_for(self.verb, options):
+                leading += (name, value or Placeholder("FILE"))
+        return (selection.program, *leading, *given, *options, *rest)
+
+    def line(self, selection: Selection = UNSELECTED) -> str:
+        """As it is typed into a shell."""
+        words = self.selected(selection)
+        return clean(" ".join(shlex.quote(w) if isinstance(w, str) else w.text for w in words))
+
+    def __str__(self) -> str:
+        return self.line()
+
+    def __add__(self, other: Advice) -> Remedy:
+        return Remedy((self,)) + other
+
+    def __radd__(self, other: str) -> Remedy:
+        return Remedy((other, self))
+
+
+def words_of(template: str, values: tuple[object, ...]) -> Iterator[Word]:
+    waiting = list(values)
+    for word in template.split():
+        if word == "{}" and isinstance(waiting[0], list | tuple):
+            yield from map(as_word, waiting.pop(0))  # type: ignore[call-overload]
+        elif word == "{}":
+            yield as_word(waiting.pop(0))
+        elif "{}" in word:
+            yield word.format(*(waiting.pop(0) for _ in range(word.count("{}"))))
+        elif PLACEHOLDER.fullmatch(word):
+            yield Placeholder(word)
+        else:
+            yield word if shlex.quote(word) == word else ShellSyntax(word)
+
+
+def as_word(value: object) -> Word:
+    return value if isinstance(value, Placeholder | ShellSyntax) else str(value)
+
+
+def is_option(word: Word) -> bool:
+    return isinstance(word, str) and word.startswith("-") and word != "-"
+
+
+def ends_options(word: Word) -> bool:
+    return word == "--" or isinstance(word, ShellSyntax)
+
+
+Part = str | Command
+
+
+class Remedy:
+    """What to do. Each argument is a line, and empty ones are left out; a command is indented.
+    `+` continues a line."""
+
+    __slots__ = ("parts",)
+    parts: tuple[Part, ...]
+
+    def __init__(self, *lines: Advice | Command | tuple[Part, ...] | None) -> None:
+        parts: list[Part] = []
+        for line in filter(None, lines):
+            if isinstance(line, Command):
+                line = (INDENT, line)
+            elif not isinstance(line, tuple):
+                line = line.parts if isinstance(line, Remedy) else (line,)
+            for part in ("\n", *line) if parts else line:
+                if isinstance(part, str) and parts and isinstance(parts[-1], str):
+                    parts[-1] += part
+                elif part:
+                    parts.append(part)
+        self.parts = tuple(parts)
+
+    @property
+    def commands(self) -> tuple[Command, ...]:
+        return tuple(each for each in self.parts if isinstance(each, Command))
+
+    def replacing(self, instead: Callable[[Command], Command]) -> Remedy:
+        return Remedy(
+            tuple(each if isinstance(each, str) else instead(each) for each in self.parts)
+        )
+
+    def lines(self) -> list[tuple[Part, ...]]:
+        lines: list[list[Part]] = [[]]
+        for part in self.parts:
+            first, *others = part.split("\n") if isinstance(part, str) else (part,)
+            lines[-1].append(first)
+            lines += [[each] for each in others]
+        return [tuple(filter(None, line)) for line in lines] if self.parts else []
+
+    def __add__(self, other: Advice | Command) -> Remedy:
+        return Remedy(self.parts + (other.parts if isinstance(other, Remedy) else (other,)))
+
+    def __radd__(self, other: str) -> Remedy:
+        return Remedy((other, *self.parts))
+
+    def __bool__(self) -> bool:
+        return bool(self.parts)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Remedy | str) and self.parts == Remedy(other).parts
+
+    def __hash__(self) -> int:
+        return hash(str(self))
+
+    def __contains__(self, text: str) -> bool:
+        return text in str(self)
+
+    def __str__(self) -> str:
+        return rendered(self, UNSELECTED)
+
+    def __repr__(self) -> str:
+        return f"Remedy({str(self)!r})"
+
+
+Advice = Remedy | str  # a string has no commands in it
+
+
+def cleaned(advice: Advice) -> Remedy:
+    """Without control characters. Commands lose theirs when they are rendered."""
+    return Remedy(tuple(clean(p) if isinstance(p, str) else p for p in Remedy(advice).parts))
+
+
+def mention(verb: str) -> str:
+    """A command that a sentence is about, and that nobody is told to run."""
+    return f"`etcdpilot {verb}`"
+
+
+def set_apart(line: tuple[Part, ...]) -> Command | None:
+    """The command that ends this line, if it is alone there or follows a colon. It needs no
+    backticks."""
+    match line:
+        case (*_, str(before), Command() as last) if before.rstrip()[-1:] in ("", ":"):
+            return last
+        case (Command() as alone,):
+            return alone
+    return None
+
+
+def rendered(advice: Advice, selection: Selection, *, space: str = " ") -> str:
+    """The text, with commands that work as printed. `space` stands between their words."""
+
+    def pieces(line: tuple[Part, ...]) -> Iterable[str]:
+        last = set_apart(line)
+        for part in line[:-1] if last else line:
+            yield part if isinstance(part, str) else f"`{typed(part)}`"
+        if last:
+            yield typed(last) + (f"{INDENT}{clean(last.remark)}" if last.remark else "")
+
+    def typed(command: Command) -> str:
+        return command.line(selection).replace(" ", space)
+
+    return "\n".join("".join(pieces(line)) for line in Remedy(advice).lines())
+
+
+def remedy_fields(advice: Advice, selection: Selection) -> dict[str, Any]:
+    """For JSON: the text, and each command as a line for a shell and as arguments of a process."""
+
+    def document(command: Command) -> dict[str, Any]:
+        words = command.selected(selection)
+        has_syntax = any(isinstance(each, ShellSyntax) for each in words)
+        return {
+            "line": command.line(selection),
+            "argv": None if has_syntax else [w if isinstance(w, str) else w.text for w in words],
+            "placeholders": [each.text for each in words if isinstance(each, Placeholder)],
+        }
+
+    commands = [document(each) for each in Remedy(advice).commands]
+    return {"remedy": rendered(advice, selection), "commands": commands}

@@ -1,0 +1,66 @@
+"""How the user has selected a cluster, and which commands can be given the same options."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import pairwise
+
+from etcdpilot.libs.values import dataclass
+
+# A test compares these with the command line. A group stands for all its commands. The commands
+# that are in neither set take only -f and --state.
+GROUPS = frozenset(
+    "backup check discovery dns kv member monitor pki recover state upkeep".split()  # noqa: SIM905
+)
+TAKE_ENDPOINTS = frozenset(
+    {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "health", "kv", "member"}
+    | {"monitor", "pki status", "recover nospace", "status", "top"}
+)
+TAKE_NO_CLUSTER = frozenset(
+    {"adopt", "completion", "confd", "discovery", "explain", "init", "lint", "schema", "version"}
+    | {"pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"}
+    | {"state new-key"}
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The values of the options that select the cluster again; empty where none is needed. It never
+    has a password."""
+
+    file: str = ""
+    state: str = ""
+    endpoints: str = ""
+    cacert: str = ""
+    cert: str = ""
+    key: str = ""
+    user: str = ""
+    program: str = "etcdpilot"
+    # The command that is running, for advice to repeat it. Options: name, value unless it is a
+    # flag, and whether it can be given several times.
+    verb: str = ""
+    arguments: tuple[str, ...] = ()
+    options: tuple[tuple[str, str | None, bool], ...] = ()
+
+    def options_for(self, verb: str, own: tuple[object, ...]) -> list[tuple[str, str]]:
+        """What a command with these options of its `own` needs besides them.
+
+        A command that needs a cluster file gets -f without a value if there are only endpoints:
+        without -f, it would change the cluster of ./cluster.yaml.
+        """
+        names = {verb, verb.partition(" ")[0]}
+        if names & TAKE_NO_CLUSTER or {"-f", "--endpoints", "--help"}.intersection(own):
+            return []
+        options = {"-f": self.file, "--state": "" if verb == "dashboard" else self.state}
+        if names & TAKE_ENDPOINTS:
+            options |= {"--endpoints": self.endpoints, "--cacert": self.cacert}
+            options |= {"--cert": self.cert, "--key": self.key, "--user": self.user}
+        elif self.endpoints and not self.file:
+            return [("-f", "")]
+        return [(name, value) for name, value in options.items() if value and name not in own]
+
+    def options_besides(self, own: tuple[object, ...]) -> Iterator[str]:
+        """The words of the options that were given, except those that `own` replaces."""
+        for name, value, multiple in self.options:
+            if (name, value) not in pairwise(own) if multiple else name not in own:
+                yield from (name,) if value is None else (name, value)
