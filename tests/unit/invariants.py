@@ -11,9 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 
-from etcdpilot.model.cluster import retired
 from etcdpilot.model.etcd_options import available
 from etcdpilot.model.files import Text
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.member_steps import (
     AddLearner,
     PromoteLearner,

@@ -224,3 +224,19 @@ def test_kinds_of_steps_are_grouped_only_by_their_traits():
                 named = set(re.split(r"[(), |]+", ast.unparse(group)))
                 listed = named & kinds if named - {""} <= kinds else ()
                 assert len(listed) < 2, f"{path}:{node.lineno}"
+
+
+def test_only_one_module_knows_how_the_role_of_a_member_is_written():
+    """Others could find the suffix by giving an empty name, or by reading a text that is not
+    stored."""
+    for path in PACKAGE.rglob("*.py"):
+        if path.name != "member_refs.py":
+            written = r"""[}"'] ?\((old|before)\)|former \{.*\} on \{|MemberRole\.\w+\.value"""
+            assert not re.search(written, path.read_text()), path
+    readers = set()
+    for file, called, call in calls_in_source():
+        if called in ("retired", "earlier", "MemberRef") and Path(file).name != "member_refs.py":
+            assert not isinstance(call.args[0], ast.Constant), file
+        if called == "read_member":
+            readers.add(Path(file).name)
+    assert readers <= {"codec.py", "marker.py", "recorded_state.py"}

@@ -22,12 +22,13 @@ from etcdpilot.applying.data import move
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.answers import Alarm, AlarmType, MemberEntry
-from etcdpilot.model.cluster import TlsMode, retired
+from etcdpilot.model.cluster import TlsMode
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.events import Waiting
 from etcdpilot.model.files import FileObservation
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import DataObservation
 from etcdpilot.model.plans import Plan

@@ -21,10 +21,10 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.backups import BackupSpec
-from etcdpilot.model.cluster import retired
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Busy, Refused, SpecError, StalePlanError
 from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.notices import NotifySpec
 from etcdpilot.model.plans import Plan, Refusal

@@ -9,10 +9,11 @@ import pytest
 
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.plans import ProgressPrinter, plan_text
-from etcdpilot.model.cluster import HostKind, retired
+from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.events import PlanBecameStale
 from etcdpilot.model.files import FileObservation, FileSpec, LeafKey, Text
 from etcdpilot.model.knowledge import Absent, Unknown
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.member_steps import RemoveMember
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.observation import (

@@ -13,9 +13,10 @@ from hypothesis import strategies as st
 
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.answers import Alarm, AlarmType
-from etcdpilot.model.cluster import Subject, retired
+from etcdpilot.model.cluster import Subject
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.member_steps import MoveLeader, ProbePeer, RemoveMember, StartLearner
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.observation import DataObservation, EtcdObservation, Process

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot import planning
-from etcdpilot.model.cluster import retired
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.status import Status
 from etcdpilot.observing.status import status_of

@@ -25,10 +25,11 @@ from etcdpilot.diagnosing.returned import returned_members
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.table_values import StoredLease
 from etcdpilot.libs.snapshot.values import KeysHash
-from etcdpilot.model.cluster import ClusterSpec, earlier
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.restore_steps import PrepareData, ProveRestored, SwitchToRestoredCluster

@@ -17,11 +17,12 @@ import pytest
 from etcdpilot.applying import upgrades as applying
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.cli.upgrade import complete_release
-from etcdpilot.model.cluster import Automatic, Directory, TlsMode, earlier
+from etcdpilot.model.cluster import Automatic, Directory, TlsMode
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.files import Text
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.membership import Membership
 from etcdpilot.model.observation import EtcdObservation, Marker, Observation
 from etcdpilot.model.recorded_state import RecordedState

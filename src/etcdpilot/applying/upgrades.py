@@ -18,9 +18,9 @@ from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.answers import MemberEntry, MemberStatus
 from etcdpilot.model.backups import LastBackup
-from etcdpilot.model.cluster import earlier
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.release_steps import CheckStoredMembership, EnableDowngrade, SaveRaftSnapshots
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps import SaveSnapshot

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
-from etcdpilot.model.cluster import earlier
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.member_refs import MemberRole, role_of
 from etcdpilot.model.returned import BEFORE
 from etcdpilot.model.sentences import listed
 
@@ -36,7 +36,7 @@ def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> str:
     """A voter of this cluster whose host has gone back to the old data has lost its own."""
-    if any(name.endswith(earlier("")) for name in names):
+    if any(role_of(name) is MemberRole.EARLIER for name in names):
         return (
             "The cluster file has given members other hosts, and `apply` does not touch the old ones. Free each:\n"
             "    etcdpilot destroy --host HOST"

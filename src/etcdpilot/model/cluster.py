@@ -25,6 +25,7 @@ from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.given import GivenFiles, Signer
 from etcdpilot.model.logins import HostKeys as HostKeys
 from etcdpilot.model.logins import Ssh as Ssh
+from etcdpilot.model.member_refs import earlier, retired
 from etcdpilot.model.v2_api import serves_v2
 from etcdpilot.model.versions import Version
 
@@ -493,16 +494,6 @@ class Roster:
 
     def entry(self, name: str) -> RosterEntry | None:
         return next((entry for entry in self.entries if entry.name == name), None)
-
-
-def retired(name: str) -> str:
-    """The name of the member that `name` replaces, while it is still in the member list."""
-    return f"{name} (old)"
-
-
-def earlier(name: str) -> str:
-    """The name for the earlier address of a member, which it uses until its next start."""
-    return f"{name} (before)"
 
 
 def require_unique(what: str, values: Iterable[str]) -> None:

@@ -15,6 +15,7 @@ from functools import cache
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from etcdpilot.model.advice import Part, Remedy
+from etcdpilot.model.member_refs import MemberRef, read_member
 
 PLAIN = (str, int, float, bool)
 TAG = "is"
@@ -36,7 +37,7 @@ FORMER_NAMES = {
 
 def encode(value: object) -> Any:
     """TypeError for types that plans do not contain, such as bytes."""
-    if value is None or type(value) in PLAIN:
+    if value is None or type(value) in (*PLAIN, MemberRef):
         return value
     if isinstance(value, Enum):
         return value.value
@@ -81,6 +82,8 @@ def decode(kind: Any, document: Any) -> Any:
 
 
 def of_plain(kind: type, document: Any) -> Any:
+    if kind is str and isinstance(document, str):
+        return read_member(document)
     if kind is float and type(document) is int:
         return float(document)
     if (document is None and kind is type(None)) or type(document) is kind:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.cluster import retired
+from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.step_facts import HasReason, KeepsMembership, OfMember, StepFacts, Trait
@@ -109,8 +109,8 @@ class RemoveMember(HasReason):
     @property
     def action(self) -> str:
         name = self.member
-        if name.endswith(retired("")):  # its successor has the same name
-            name = f"the old {name.removesuffix(retired(''))}"
+        if role_of(name) is MemberRole.RETIRED:  # its successor has the same name
+            name = f"the old {plain_name(name)}"
         return f"remove {name} ({self.member_id})"
 
 

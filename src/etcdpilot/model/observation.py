@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.answers import Alarm, MemberEntry, MemberStatus
-from etcdpilot.model.cluster import earlier
 from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.membership import Membership
 from etcdpilot.model.returned import OfFormerCluster, ReturnedMember
 from etcdpilot.model.versions import Version

@@ -13,7 +13,6 @@ from etcdpilot.model.certificate_steps import (
     CreateAuthorities,
     IssueOperatorCertificate,
 )
-from etcdpilot.model.cluster import retired
 from etcdpilot.model.consumer_steps import (
     PauseFailover,
     RenewClients,
@@ -21,6 +20,7 @@ from etcdpilot.model.consumer_steps import (
     UpdateConsumer,
 )
 from etcdpilot.model.files import FileSpec, LeafCertificate
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.member_steps import (
     AddLearner,
     MoveLeader,

@@ -13,9 +13,10 @@ from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model import unreachable
 from etcdpilot.model.answers import Alarm, MemberEntry, MemberStatus
-from etcdpilot.model.cluster import Roster, earlier, retired
+from etcdpilot.model.cluster import Roster
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.member_refs import earlier, retired
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.observation import EtcdObservation
 from etcdpilot.model.recorded_state import RecordedState

@@ -17,8 +17,9 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import quick_context
 from etcdpilot.libs import pem
 from etcdpilot.model.certificates import CertificateFacts
-from etcdpilot.model.cluster import ClusterSpec, earlier
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.member_refs import earlier, read_member
 from etcdpilot.model.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.model.users import ROOT
 from etcdpilot.state.clients import issued_clients
@@ -35,7 +36,8 @@ _FACTS: dict[str, AuthorityKept] = {}
 
 def remember_identity(identity: Identity) -> RecordedState:
     """Enough to observe a cluster; the authorities are not read."""
-    return RecordedState(identity.token, identity.cluster_id, identity.member_ids, identity.formed)
+    ids = tuple((read_member(name), number) for name, number in identity.member_ids)
+    return RecordedState(identity.token, identity.cluster_id, ids, identity.formed)
 
 
 def remember(state: StateFolder, identity: Identity) -> RecordedState:
@@ -43,11 +45,8 @@ def remember(state: StateFolder, identity: Identity) -> RecordedState:
     from etcdpilot.state.restores import read_former
 
     facts = operator(state)
-    return RecordedState(
-        token=identity.token,
-        cluster_id=identity.cluster_id,
-        member_ids=identity.member_ids,
-        formed=identity.formed,
+    return replace(
+        remember_identity(identity),
         authorities=tuple(kept for name in state.authorities() if (kept := authority(state, name))),
         has_operator=facts is not None and credentials(state) is not None,
         key_hashes=state.key_hashes(),

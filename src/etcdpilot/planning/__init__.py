@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from etcdpilot.model.cluster import ClusterSpec, HostKind, retired
+from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.files import Files
+from etcdpilot.model.member_refs import MemberRole, role_of
 from etcdpilot.model.member_steps import MoveLeader, RemoveMember
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import Observation
@@ -291,5 +292,5 @@ def voters_given_up(agreed: Plan) -> tuple[str, ...]:
         for each in agreed.steps
         if isinstance(each.step, RemoveMember)
         and each.step.member in agreed.start.voters
-        and not each.step.member.endswith(retired(""))
+        and role_of(each.step.member) is not MemberRole.RETIRED
     )

@@ -7,8 +7,9 @@ import shlex
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec, retired
+from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.membership import MemberState, Quorum
 from etcdpilot.model.observation import HostObservation, Observation
 from etcdpilot.model.plans import PlanningInput, Refusal
@@ -168,7 +169,7 @@ def can_start(name: str, observed: Observation) -> bool:
 def host_name(name: str, observed: Observation) -> str:
     """The name under which its host was observed. A member that is replaced on the same host shares
     it with its replacement."""
-    return name if name in dict(observed.hosts) else name.removesuffix(retired(""))
+    return name if name in dict(observed.hosts) else plain_name(name)
 
 
 def comes_up_without(lost: Collection[str], observed: Observation) -> bool:

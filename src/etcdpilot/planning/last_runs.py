@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec, earlier
+from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.etcd_options import available, option, translated
 from etcdpilot.model.files import FileSpec
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import HostObservation, Observation
 from etcdpilot.model.plans import PlanningInput, Refusal
@@ -50,7 +51,9 @@ def programs_now(wanted: ClusterSpec, name: str, host: HostObservation) -> str:
 def running_releases(observed: Observation) -> dict[str, Version]:
     """The releases of running members, also of those that still answer at an earlier address."""
     return {
-        name.removesuffix(earlier("")): Version.parse(status.value.version)
+        plain_name(name) if role_of(name) is MemberRole.EARLIER else name: Version.parse(
+            status.value.version
+        )
         for name, status in observed.etcd.statuses
         if isinstance(status, Known) and status.value.version
     }

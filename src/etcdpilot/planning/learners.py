@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.model.cluster import retired
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.learners import ADDS_A_VOTER, FIRST_WITH_LEARNERS, without_learners
+from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import PlannedStep, PlanningInput, Refusal
@@ -67,7 +67,7 @@ def too_old(
     steps: Sequence[PlannedStep],
 ) -> Refusal:
     oldest = min(old.values())
-    names = tuple(name.removesuffix(retired("")) for name in old if old[name] == oldest)
+    names = tuple(plain_name(name) for name in old if old[name] == oldest)
     removed = {each.step.member for each in steps if isinstance(each.step, RemoveMember)}
     replaced = tuple(name for name in joining if {name, retired(name)} & removed)
     new = tuple(name for name in joining if name not in replaced)

@@ -10,9 +10,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec, retired
+from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.files import FileSpec
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import MemberRole, retired, role_of
 from etcdpilot.model.member_steps import (
     AddLearner,
     MoveLeader,
@@ -110,7 +111,7 @@ def replaces(member: MemberSpec, leaving: str, inputs: PlanningInput) -> bool:
     old = retired(member.name)
     if inputs.observed.membership.state_of(old) is MemberState.VOTING:
         return leaving == old
-    return not leaving.endswith(retired(""))
+    return role_of(leaving) is not MemberRole.RETIRED
 
 
 def learners_to_add_again(inputs: PlanningInput) -> dict[str, str]:
@@ -371,7 +372,7 @@ def has_leftovers(member: MemberSpec, inputs: PlanningInput) -> bool:
 
 
 def plain_names(inputs: PlanningInput) -> frozenset[str]:
-    return frozenset(name for name in inputs.entries if not name.endswith(retired("")))
+    return frozenset(name for name in inputs.entries if role_of(name) is not MemberRole.RETIRED)
 
 
 def leads(name: str, inputs: PlanningInput) -> bool:

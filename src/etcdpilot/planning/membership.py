@@ -7,8 +7,9 @@ from collections.abc import Iterator
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.cluster import HostKind, MemberSpec, retired
+from etcdpilot.model.cluster import HostKind, MemberSpec
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import PlanningInput, Refusal

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec, retired
+from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.observation import HostObservation, InstalledEtcd, Marker, Observation
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.recorded_state import RecordedState
@@ -59,7 +60,7 @@ def unseen_warnings(inputs: PlanningInput) -> Iterator[str]:
         if name in inputs.wanted.names:
             yield f"The host of {name} cannot be checked, so the plan may be incomplete: {why}"
         else:
-            member, host = name.removesuffix(retired("")), inputs.wanted.machine(name).host
+            member, host = plain_name(name), inputs.wanted.machine(name).host
             yield (
                 f"The old host of {member} ({host}) cannot be reached. "
                 "That is expected if the machine is gone."

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from etcdpilot.model.cluster import retired
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.membership import Membership, MemberState, Quorum
 from etcdpilot.model.plans import PlannedStep, PlanningInput, Refusal
@@ -139,7 +139,7 @@ def broken_promise(each: PlannedStep) -> Refusal | None:
             f"would stop the cluster.",
             f"{short_of(before)}.",
             f"Start {listed(down)} first:\n    etcdpilot up\n"
-            f"If that is not possible, replace it:\n    etcdpilot member replace {down[0].removesuffix(retired(''))}",
+            f"If that is not possible, replace it:\n    etcdpilot member replace {plain_name(down[0])}",
             "I8",
         )
     if before.holds and not (meanwhile.holds and then.holds) and not reduces_redundancy(each):

@@ -8,7 +8,8 @@ from datetime import datetime
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.answers import AlarmType
-from etcdpilot.model.cluster import ClusterSpec, retired
+from etcdpilot.model.cluster import ClusterSpec
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.member_steps import RemoveMember
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.plans import Plan, PlannedStep, PlanningInput, Refusal

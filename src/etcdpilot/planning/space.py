@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.answers import AlarmType, MemberStatus
-from etcdpilot.model.cluster import retired
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.membership import LAGGING, MemberState
 from etcdpilot.model.observation import Observation
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
@@ -163,7 +163,7 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
             "Members are not defragmented while another member is down.",
             f"{', '.join(down)} does not answer.",
             f"{proof.START_FIRST}\nIf its machine is gone for good, remove the member:\n"
-            f"    etcdpilot member remove {down[0].removesuffix(retired(''))}",
+            f"    etcdpilot member remove {plain_name(down[0])}",
             "I4",
         )
     entries = observed.etcd.members.value if isinstance(observed.etcd.members, Known) else ()

@@ -18,14 +18,14 @@ import re
 from dataclasses import replace
 from typing import Any
 
-from etcdpilot.model.cluster import PLAIN_NAME, retired
+from etcdpilot.model.cluster import PLAIN_NAME
 from etcdpilot.model.last_run import LastRun, last_run_document, read_last_run
+from etcdpilot.model.member_refs import plain_name, read_member
 from etcdpilot.model.observation import Marker
 
 ABOUT = (
     "Written by etcdpilot. It tells the guard of this member whose data it must find. Not secret."
 )
-NAME = re.compile(f"{PLAIN_NAME.pattern}({re.escape(retired(''))})?")
 HEX = re.compile(r"[0-9a-f]*")
 
 
@@ -58,12 +58,12 @@ def read_marker(text: str) -> Marker:
     try:
         fields = json.loads(text)
         return Marker(
-            cluster=matched(NAME, fields["cluster"]),
-            member=matched(NAME, fields["member"]),
+            cluster=name_in(fields["cluster"]),
+            member=name_in(fields["member"]),
             cluster_id=matched(HEX, fields["cluster_id"]),
             member_ids=tuple(
                 sorted(
-                    (matched(NAME, name), matched(HEX, member))
+                    (name_in(name), matched(HEX, member))
                     for name, member in fields["member_ids"].items()
                 )
             ),
@@ -73,6 +73,12 @@ def read_marker(text: str) -> Marker:
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise ValueError("it is not an etcdpilot.json that etcdpilot wrote") from error
+
+
+def name_in(text: str) -> str:
+    member = read_member(text)
+    matched(PLAIN_NAME, plain_name(member))
+    return member
 
 
 def matched(pattern: re.Pattern[str], text: str) -> str:

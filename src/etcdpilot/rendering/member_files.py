@@ -5,8 +5,9 @@ from __future__ import annotations
 import hashlib
 from dataclasses import replace
 
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec, retired
+from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.files import Files, FileSpec, ProvidedFile, Text
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.observation import Marker
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.rendering.certificate_files import certificate_files, files_owner
@@ -56,7 +57,7 @@ def ids_on(name: str, ids: dict[str, str]) -> tuple[tuple[str, str], ...]:
     name there, so that this file changes only once: when the new ID is known."""
     named = []
     for each, member_id in ids.items():
-        before = each.removesuffix(retired(""))
+        before = plain_name(each)
         named.append((each if before == name or before in ids else before, member_id))
     return tuple(sorted(named))
 

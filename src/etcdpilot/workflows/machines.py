@@ -9,8 +9,9 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec, retired
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.files import Text
+from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import guard_path
 from etcdpilot.rendering.local_script import script_path
@@ -106,7 +107,7 @@ def note_left_machines(
     left = {str(document["host"]): document for document in state.left_machines()}
     for member in wanted.former:
         if member.name in not_reached:
-            name = member.name.removesuffix(retired(""))
+            name = plain_name(member.name)
             left.setdefault(member.host, document_of(replace(member, name=name)))
         else:
             left.pop(member.host, None)
@@ -142,7 +143,9 @@ def left_machines(wanted: ClusterSpec, state: StateFolder) -> Machines:
 
     hosts = {each.host for each in (*wanted.members, *wanted.former)}
     return tuple(
-        replace(member(document), name=f"former {document['name']} on {document['host']}")
+        replace(
+            member(document), name=MemberRef(document["name"], MemberRole.LEFT, document["host"])
+        )
         for document in state.left_machines()
         if document["host"] not in hosts
     )

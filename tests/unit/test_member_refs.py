@@ -1,0 +1,37 @@
+"""A replaced member keeps its role when it is copied, stored and read again."""
+
+from __future__ import annotations
+
+import copy
+import json
+
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.member_refs import MemberRef, MemberRole, earlier, plain_name, retired, role_of
+from etcdpilot.model.member_steps import RemoveMember
+from etcdpilot.model.observation import Marker
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.rendering.marker import marker_text, read_marker
+from etcdpilot.state.directory import Identity
+
+
+def is_old_b(member):
+    return (plain_name(member), role_of(member)) == ("b", MemberRole.RETIRED)
+
+
+def test_a_reference_is_printed_and_stored_as_text():
+    members = [retired("b"), earlier("b"), MemberRef("b", MemberRole.LEFT, "10.0.0.2")]
+    assert json.dumps(members) == '["b (old)", "b (before)", "former b on 10.0.0.2"]'
+    assert copy.deepcopy(members) == members and is_old_b(copy.deepcopy(members)[0])
+
+
+def test_a_saved_step_keeps_the_role_of_its_member():
+    step = RemoveMember(retired("b"), "1f", "it is replaced")
+    saved = decode(RemoveMember, json.loads(json.dumps(encode(step))))
+    assert saved == step and saved.title == "remove the old b (1f)"
+
+
+def test_the_identity_and_a_marker_keep_the_role():
+    ids = (("b (old)", "1f"),)
+    assert is_old_b(remember_identity(Identity("prod", "t", "1", ids, True)).member_ids[0][0])
+    marker = Marker("prod", "a", "1", ids, "", 0)
+    assert is_old_b(read_marker(marker_text(marker)).member_ids[0][0])
