@@ -17,7 +17,6 @@ from etcdpilot.console.selecting import (
     with_output,
 )
 from etcdpilot.console.suggestions import say
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import Refused
 
 if TYPE_CHECKING:
@@ -51,20 +50,20 @@ def down(
     chosen = select_cluster(str(LOCAL_FOLDER / name / "cluster.yaml") if name else file, state)
 
     def question(context: ClusterContext, plan: Plan) -> None:
-        if context.wanted.kind is not HostKind.LOCAL:
+        if context.wanted.abilities.is_confirmed_by_name:
             confirm_stop(context, meant)
 
     change = Change("down", plan=operations.stop, goal=Goal.STOP)
     nothing = f"No member of {chosen.wanted.name} runs on a host that can be reached."
-    if chosen.wanted.kind is HostKind.LOCAL:
+    if not chosen.wanted.abilities.has_separate_machines:
         nothing = f"{chosen.wanted.name} is not running."
     quiet = Terminal(question, format_for(output, events=False), nothing=nothing)
     outcome = asyncio.run(execute(chosen.file, chosen.state, change, quiet))
     if output == "json":
         click.echo(json.dumps({"cluster": chosen.wanted.name, "stopped": bool(outcome.steps)}))
     elif outcome.steps:
-        is_local = chosen.wanted.kind is HostKind.LOCAL
-        again = " ".join(["up", *([name] if name else [])]) if is_local else "apply"
+        by_up = chosen.wanted.abilities.is_created_by_up
+        again = " ".join(["up", *([name] if name else [])]) if by_up else "apply"
         say(f"The data is kept. To start the cluster again:  etcdpilot {again}")
 
 

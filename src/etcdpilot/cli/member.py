@@ -27,7 +27,7 @@ from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import columns
 from etcdpilot.files.reading import read_text
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.cluster import ClusterSpec, Discovery, Dns, HostKind, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec, Discovery, Dns, MemberSpec
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
@@ -153,7 +153,7 @@ def add(
         external_members.add(chosen, name, host, yes=yes, events=events)
         return
     is_new = host is None and name not in chosen.wanted.names
-    if is_new and chosen.wanted.kind is HostKind.SSH and is_address_or_domain(name):
+    if is_new and chosen.wanted.abilities.needs_host and is_address_or_domain(name):
         host, name = name, name_on(name, chosen.wanted)
     if host is not None:
         host, port = host_and_port(host)

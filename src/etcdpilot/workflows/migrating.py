@@ -13,7 +13,7 @@ from typing import Any
 
 from etcdpilot.clusterfile.edit import add_member, remove_member
 from etcdpilot.clusterfile.write import HostArgument, read_hosts
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.execute import Change, CurrentFile, Outcome
@@ -68,7 +68,7 @@ def others(wanted: ClusterSpec, kept: Collection[str]) -> tuple[MemberSpec, ...]
 
 
 def require_hosts(wanted: ClusterSpec) -> None:
-    if wanted.kind is HostKind.SSH:
+    if wanted.abilities.has_separate_machines:
         return
     raise SpecError(
         f"{wanted.name} runs on this machine, so it cannot be moved to other hosts.",

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.clusterfile.edit import set_option, set_source_directory, set_version
-from etcdpilot.model.cluster import Archive, ClusterSpec, Directory, HostKind, Package, Wheel
+from etcdpilot.model.cluster import Archive, ClusterSpec, Directory, Package, Wheel
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd_options import available
 from etcdpilot.model.releases import OLDEST_TO_UPGRADE
@@ -57,7 +57,9 @@ def upgrade_to(version: str, directory: str | None) -> Change:
         text = file.text
         if directory is not None:
             named = seen_from(file.folder, directory)
-        elif file.wanted.kind is HostKind.LOCAL and file.wanted.version != Version.parse(version):
+        elif file.wanted.abilities.runs_binaries_in_place and file.wanted.version != Version.parse(
+            version
+        ):
             named = await asyncio.to_thread(find_directory, file.wanted, Version.parse(version))
         else:
             named = None
@@ -112,7 +114,7 @@ def has_own_directory(wanted: ClusterSpec) -> bool:
     """Whether a user has named the directory with etcd's programs, and has to name the next one."""
     if not isinstance(wanted.source, Directory):
         return False
-    return wanted.kind is not HostKind.LOCAL or is_own_choice(Path(wanted.source.path))
+    return not wanted.abilities.runs_binaries_in_place or is_own_choice(Path(wanted.source.path))
 
 
 def seen_from(folder: str, directory: str) -> str:

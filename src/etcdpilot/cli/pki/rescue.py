@@ -18,7 +18,6 @@ from etcdpilot.console.dialog import (
 from etcdpilot.console.options import DIFF, EVENTS, YES
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
 from etcdpilot.console.suggestions import say
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.consumer_steps import UpdateConsumer
 from etcdpilot.model.errors import Refused
 
@@ -81,7 +80,7 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
     """If the CA keys are lost, it is not possible to check from here whether the cluster works. So
     on real hosts, the user must confirm with its name."""
     name = context.wanted.name
-    if not lost or context.wanted.kind is HostKind.LOCAL:
+    if not lost or not context.wanted.abilities.is_confirmed_by_name:
         if not yes and meant != name:
             confirm(f"Stop every member of {name}, write its certificates, and start it again?")
         return
