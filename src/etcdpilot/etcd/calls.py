@@ -18,10 +18,10 @@ import grpc.aio
 from etcdpilot.etcd.connection_problems import not_sent
 from etcdpilot.etcd.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import EtcdError, Failure
+from etcdpilot.etcd.errors import EtcdError, Failure, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
 from etcdpilot.etcd.login import TokenLogin
-from etcdpilot.etcd.methods import Answer, Request, RpcMethod
+from etcdpilot.etcd.methods import AUTHENTICATE, Answer, Request, RpcMethod
 from etcdpilot.model.unreachable import HANGING
 
 CONNECT_SECONDS = 2.0
@@ -270,30 +270,53 @@ class Calls:
         seconds that are left."""
         loop = asyncio.get_running_loop()
         until = loop.time() + limit
-        await self._connect(connection, min(CONNECT_SECONDS, limit))
+        await self._connect(connection, method, min(CONNECT_SECONDS, limit))
         metadata = await self.metadata(method, max(0.01, until - loop.time()))
         if self._before_change is not None and not method.repeatable:
             await self._before_change()
         return metadata, max(0.01, until - loop.time())
 
-    async def _connect(self, connection: Connection, within: float) -> None:
+    async def _connect(
+        self, connection: Connection, method: RpcMethod[Request, Answer], within: float
+    ) -> None:
         """Wait for the connection. Raises TryFailed without one: nothing was sent then, so the call
         may go to the next endpoint."""
         loop = asyncio.get_running_loop()
         until = loop.time() + within
+        self._note_lost_connections()
         state = await connection.wait_until_ready(within)
+        self._note_lost_connections()
         if state is None:
             raise TryFailed(not_sent(connection.endpoint, f"{HANGING} {within:.1f} s"))
         if state is not grpc.ChannelConnectivity.READY:
             raise TryFailed(await connection.find_problem(max(0.1, until - loop.time())))
         if self.members is not None:
             self.members.connected()
+        if self._login is not None and self._login.is_doubted and method is not AUTHENTICATE:
+            why_not = await self._replace_token(self._login, connection.endpoint, within)
+            if why_not and method.needs_leader:  # other calls must work without a quorum, too
+                raise TryFailed(not_sent(connection.endpoint, why_not))
+
+    def _note_lost_connections(self) -> None:
+        if self._login is not None and self._connections.has_lost_one():
+            self._login.doubt()
+
+    async def _replace_token(self, login: TokenLogin, endpoint: Endpoint, within: float) -> str:
+        """With one attempt at this endpoint. Returns why that was not possible, or nothing."""
+        try:
+            async with asyncio.timeout(within):
+                await login.replace_doubted(self.without_login(endpoint, within), endpoint)
+        except Unavailable as error:
+            return error.failures[-1].text
+        except TimeoutError:
+            return f"no answer to the login within {within:.1f} s"
+        return ""
 
     async def stream(
         self, connection: Connection, method: RpcMethod[Request, Answer], *request: Request
     ) -> Any:
         """Open a stream to one endpoint. The caller reads and cancels it. Raises TryFailed."""
-        await self._connect(connection, CONNECT_SECONDS)
+        await self._connect(connection, method, CONNECT_SECONDS)
         metadata = await self.metadata(method, self.timeout)
         stream = connection.stub(method)(*request, metadata=metadata)
         STREAMS.add(stream)
@@ -303,7 +326,7 @@ class Calls:
         self, connection: Connection, method: RpcMethod[Request, Answer], request: bytes
     ) -> Any:
         """Open a stream that a thread reads: an iterator over the answers as bytes."""
-        await self._connect(connection, CONNECT_SECONDS)
+        await self._connect(connection, method, CONNECT_SECONDS)
         return connection.raw_stream(method, request, await self.metadata(method, self.timeout))
 
     async def metadata(

@@ -19,6 +19,7 @@ from etcdpilot.model.errors import SpecError
 if TYPE_CHECKING:
     from etcdpilot.etcd.auth import Auth
     from etcdpilot.etcd.cluster import Cluster
+    from etcdpilot.etcd.cluster_connection import Password
     from etcdpilot.etcd.kv import Kv
     from etcdpilot.etcd.leases import Leases
     from etcdpilot.etcd.maintenance import Maintenance
@@ -45,7 +46,7 @@ class Client:
         tls: Tls | None = None,
         *,
         user: str | None = None,
-        password: str = "",
+        password: Password = "",
         timeout: float = TIMEOUT_SECONDS,
         before_change: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
@@ -68,10 +69,11 @@ class Client:
             )
         if password and not user:
             raise SpecError("There is a password, but no user.", remedy="Pass user=NAME as well.")
-        login = TokenLogin(user, password) if user else None
+        self._login = TokenLogin(user, password) if user else None
         self._connections = Connections(tls)
         self._assemble(
-            Calls(self._connections, parsed, login, timeout, before_change), secure=tls is not None
+            Calls(self._connections, parsed, self._login, timeout, before_change),
+            secure=tls is not None,
         )
 
     def _assemble(self, calls: Calls, *, secure: bool) -> None:

@@ -14,9 +14,12 @@ from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import Client
+    from etcdpilot.model.advice import Advice
 
 CONNECT_SECONDS = 0.8
 BeforeChange = Callable[[], Awaitable[None]]
+# A function is called at each login, and returns all that may be right, the most likely first.
+Password = str | Callable[[], tuple[str, ...]]
 WAIT = 0.1
 
 
@@ -54,7 +57,7 @@ class ClusterConnection:
         credentials: TlsCredentials | None,
         *,
         user: str | None = None,
-        password: str = "",
+        password: Password = "",
         maybe_plain: Iterable[str] = (),
         former_ids: frozenset[str] = frozenset(),
         avoided: Iterable[str] = (),
@@ -71,15 +74,22 @@ class ClusterConnection:
             *(name for name, each in self.endpoints.items() if not each.secure),
         }
         self.credentials, self.user, self.password = credentials, user, password
+        self.if_refused: Advice = ""  # what to do if etcd refuses the password of etcdpilot itself
         self.changed_scheme: set[str] = set()  # members that used another scheme than expected
         self.without_quorum = False  # whether no member answered a read the last time
         self.distance = 0.0  # seconds to connect to the most distant member
         self.before_change: BeforeChange | None = None  # awaited before every changing call
         self._client: Client | None = None
 
-    def log_in_as(self, user: str, password: str) -> None:
+    def log_in_as(self, user: str, password: Password) -> None:
         """For clusters with etcd's auth enabled. Applies to the next client."""
         self.user, self.password = user, password
+
+    @property
+    def accepted_password(self) -> str:
+        """With which the client has last logged in; empty if it has not."""
+        login = self._client and self._client._login
+        return login.accepted if login else ""
 
     def use(self, endpoints: Mapping[str, Endpoint]) -> None:
         """Use these names and endpoints for the same cluster from now on. The login is kept,

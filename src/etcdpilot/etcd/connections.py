@@ -193,6 +193,7 @@ class Connections:
     def __init__(self, tls: Tls | None) -> None:
         self._tls = tls
         self._open: dict[Endpoint, Connection] = {}
+        self._ready: set[Connection] = set()
         self.loop: asyncio.AbstractEventLoop | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._closed = False
@@ -204,6 +205,11 @@ class Connections:
             require_no_fork()
             found = self._open[endpoint] = Connection(endpoint, self._tls)
         return found
+
+    def has_lost_one(self) -> bool:
+        """Whether a connection is not ready that was ready when this was last asked."""
+        before, self._ready = self._ready, {each for each in self._open.values() if each.is_ready}
+        return not before <= self._ready
 
     def require_usable(self) -> None:
         """A gRPC channel works in one event loop only."""

@@ -1,17 +1,27 @@
-"""Logs in with user and password, and renews the token when etcd no longer accepts it.
+"""Logs in with user and password, and renews the token when it may no longer be valid.
 
 etcd's simple tokens are valid for five minutes. Each member keeps them in memory only, so they are
 lost when it restarts.
+
+A token also contains the index of its login in the raft log. A member that has not reached this
+index does not refuse the token: it waits, and the call hangs. That is the case after a restore,
+which begins a new log. A client notices a restore only as a lost connection.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Protocol
+from collections import defaultdict
+from collections.abc import Hashable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Protocol
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.errors import Rejected
+from etcdpilot.etcd.errors import Denied, Rejected
 from etcdpilot.etcd.methods import AUTHENTICATE, RpcMethod
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import Password
 
 
 class SendsCalls(Protocol):
@@ -23,11 +33,15 @@ class SendsCalls(Protocol):
 class TokenLogin:
     """One user's token, shared by all calls of a client."""
 
-    def __init__(self, user: str, password: str) -> None:
+    def __init__(self, user: str, password: Password) -> None:
         self.user = user
         self.password = password
+        self.accepted = ""  # the password of the last login
         self._token: str | None = None
+        self._doubted: str | None = None
         self._lock = asyncio.Lock()
+        # One for each member, so that one that hangs does not delay the calls to others.
+        self._replacing = defaultdict[Hashable, asyncio.Lock](asyncio.Lock)
 
     async def metadata(
         self, calls: SendsCalls, method: RpcMethod[Any, Any], within: float
@@ -43,6 +57,20 @@ class TokenLogin:
         """Get another token. If several calls were refused at once, only one of them logs in."""
         await self._log_in(calls, self._token, None)
 
+    def doubt(self) -> None:
+        """A connection was lost. The token is kept until there is another one, because no login
+        is possible without a quorum."""
+        self._doubted = self._token
+
+    @property
+    def is_doubted(self) -> bool:
+        return bool(self._token) and self._token == self._doubted
+
+    async def replace_doubted(self, calls: SendsCalls, member: Hashable) -> None:
+        async with self._replacing[member]:
+            if self.is_doubted:
+                self._token = await self._ask(calls, None)
+
     async def _log_in(self, calls: SendsCalls, refused: str | None, within: float | None) -> str:
         async with self._lock:
             if self._token is None or self._token == refused:
@@ -50,7 +78,15 @@ class TokenLogin:
             return self._token
 
     async def _ask(self, calls: SendsCalls, within: float | None) -> str:
-        request = pb.AuthenticateRequest(name=self.user, password=self.password)
+        known = (self.password,) if isinstance(self.password, str) else self.password()
+        *first, last = sorted(known, key=lambda each: each != self.accepted) or [self.accepted]
+        for password in first:
+            with suppress(Denied):
+                return await self._ask_with(password, calls, within)
+        return await self._ask_with(last, calls, within)
+
+    async def _ask_with(self, password: str, calls: SendsCalls, within: float | None) -> str:
+        request = pb.AuthenticateRequest(name=self.user, password=password)
         try:
             answer = await calls.unary(AUTHENTICATE, request, within)
         except Rejected as error:
@@ -58,4 +94,5 @@ class TokenLogin:
                 raise
             # If auth is enabled later, etcd refuses the first call, and this logs in again.
             return ""
+        self.accepted = password
         return str(answer.token)
