@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.applying import performance
-from etcdpilot.applying.performance import PREFIX, measure_performance
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.measuring import MEASURE, measured
 from etcdpilot.model.answers import Access
 from etcdpilot.model.errors import Refused
+from etcdpilot.workflows import performance
+from etcdpilot.workflows.performance import PREFIX, measure_performance
 from tests.local.raw_etcd import RawCluster, usual_binaries
 
 

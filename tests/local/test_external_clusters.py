@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from etcdpilot.applying.key_lock import KEY
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.model.answers import Access
 from etcdpilot.observing.external import find_cluster
+from etcdpilot.workflows.key_lock import KEY
 from tests.extent import LONG
 from tests.local.commands import Folder
 from tests.local.raw_etcd import RawCluster, found_binaries, usual_binaries

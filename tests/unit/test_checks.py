@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.applying.performance import RAMP_SECONDS, wanted_by
 from etcdpilot.cli.check.hosts import as_text as hosts_text
 from etcdpilot.cli.check.perf import as_text as speed_text
 from etcdpilot.diagnosing.machines import host_findings
@@ -20,6 +19,7 @@ from etcdpilot.model.host_checks import HostCheck, HostReport, Link, percentile
 from etcdpilot.model.observation import Machine
 from etcdpilot.model.performance import Performance, Times
 from etcdpilot.model.plans import Refusal
+from etcdpilot.workflows.performance import RAMP_SECONDS, wanted_by
 
 GB = 2**30
 MACHINE = Machine("amd64", "Linux", 252, 4, 16 * GB, 0.0, False, (), 100 * GB)

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.applying.requesting import import_certificates, make_requests
 from etcdpilot.clusterfile.load import load
 from etcdpilot.console.plans import built_text
 from etcdpilot.model.certificate_steps import CreateAuthorities
@@ -31,6 +30,7 @@ from etcdpilot.planning import plan
 from etcdpilot.rendering.certificate_files import certificate_files, wanted_requests
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.schedule import etcdctl
+from etcdpilot.workflows.certificate_requests import import_certificates, make_requests
 from tests.outside_ca import OutsideCa
 from tests.unit.clusters import cluster, initial, member, observation, planning_input
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,16 +18,15 @@ from etcdpilot.applying.client_files import (
     owner_of,
     write_files,
 )
-from etcdpilot.files.writing import Owner
 from etcdpilot.model.certificates import (
     CertificateFacts,
     CertificateSpec,
-    DistinguishedName,
     KeyKind,
 )
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.recorded_state import IssuedClient
+from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.state.clients import issued_clients, issued_to, note_client
 from etcdpilot.state.directory import StateFolder
@@ -35,37 +34,6 @@ from etcdpilot.state.directory import StateFolder
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
     from etcdpilot.model.consumer_steps import RenewClients
-
-
-@dataclass(frozen=True, slots=True)
-class ClientOptions:
-    """`name`: of the files. `force`: overwrite other files.
-
-    Without a common name or an organisation, a renewal keeps those of the certificate that it
-    replaces. Without an owner, it keeps owner and mode of each file.
-    """
-
-    name: str
-    common_name: str
-    directory: Path
-    organisation: DistinguishedName = ()
-    lifetime: timedelta | None = None
-    force: bool = False
-    owner: Owner | None = None
-    names_user: bool = True  # False: without a common name, which etcd refuses over HTTP
-    announced: bool = True
-
-    @property
-    def certificate(self) -> Path:
-        return self.directory / f"{self.name}.crt"
-
-    @property
-    def key(self) -> Path:
-        return self.directory / f"{self.name}.key"
-
-    @property
-    def trusted(self) -> Path:
-        return self.directory / "ca.crt"
 
 
 def issue_client(

@@ -12,12 +12,12 @@ from etcdpilot.workflows import opening
 from etcdpilot.workflows.opening import ClusterContext
 
 if TYPE_CHECKING:
-    from etcdpilot.applying.clients import ClientOptions
     from etcdpilot.model.certificate_rows import CertificateReport
     from etcdpilot.model.cluster import ClusterSpec
     from etcdpilot.model.plans import Plan
     from etcdpilot.model.recorded_state import IssuedClient
     from etcdpilot.observing.clock import Clock
+    from etcdpilot.pki.client_options import ClientOptions
     from etcdpilot.state.directory import StateFolder
     from etcdpilot.workflows.execute import Change, NextStage, Outcome
 

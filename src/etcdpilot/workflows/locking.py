@@ -72,7 +72,7 @@ def lock_of(
     """On the hosts, or for external clusters in the cluster itself."""
     owner = owner_line(doing, context.clock.now())
     if not context.wanted.has_hosts:
-        from etcdpilot.applying.key_lock import locked_cluster
+        from etcdpilot.workflows.key_lock import locked_cluster
 
         file = state_home() / "locks" / context.identity.cluster_id
         return locked_cluster(context.connection, owner, context.clock, file, tell_on_stderr)

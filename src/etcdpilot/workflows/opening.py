@@ -179,9 +179,9 @@ async def settle_bootstrap(context: ClusterContext) -> None:
     written, identity = context.written or context.wanted, context.state.identity()
     if isinstance(written.bootstrap, Static) or (identity is not None and identity.formed):
         return
-    from etcdpilot.applying.bootstrap import settle_discovery
     from etcdpilot.observing.names import look_at_names
     from etcdpilot.planning.names import settled_names, warnings_of_names
+    from etcdpilot.workflows.bootstrap import settle_discovery
 
     if isinstance(written.bootstrap, Discovery):
         settled, warnings = await settle_discovery(

@@ -16,7 +16,7 @@ import pytest
 
 from etcdpilot.applying.certificates import make_missing
 from etcdpilot.applying.client_files import clients_to_follow
-from etcdpilot.applying.clients import ClientOptions, issue_client, renew_clients
+from etcdpilot.applying.clients import issue_client, renew_clients
 from etcdpilot.applying.rotation import noted
 from etcdpilot.cli.pki.rotate_ca import trust_line
 from etcdpilot.files.writing import Owner, find_owner
@@ -27,6 +27,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.rotation import RotationPhase
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import remember
+from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.pki.reading import read_certificate
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import Identity, StateFolder

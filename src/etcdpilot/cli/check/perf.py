@@ -54,9 +54,9 @@ def perf(
     stops if writes become slow. Deletes its keys at the end. Exits with 1 if the cluster is too
     slow for the load.
     """
-    from etcdpilot.applying.performance import measure_performance
     from etcdpilot.model.hardware import Load
     from etcdpilot.model.performance import RATES
+    from etcdpilot.workflows.performance import measure_performance
 
     chosen = choose_cluster(file, state, external)
 

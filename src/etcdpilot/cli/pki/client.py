@@ -16,9 +16,9 @@ from etcdpilot.console.text import clean, mark
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
-    from etcdpilot.applying.clients import ClientOptions
     from etcdpilot.model.cluster import ClusterSpec
     from etcdpilot.model.recorded_state import IssuedClient
+    from etcdpilot.pki.client_options import ClientOptions
 
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
@@ -83,9 +83,9 @@ def client(
 
     Run the command again to renew the files. Files that are replaced keep their owner and mode.
     """
-    from etcdpilot.applying.clients import ClientOptions
     from etcdpilot.files.writing import find_owner
     from etcdpilot.observing.clock import SystemClock
+    from etcdpilot.pki.client_options import ClientOptions
     from etcdpilot.state.directory import StateFolder
     from etcdpilot.workflows import certificates
 

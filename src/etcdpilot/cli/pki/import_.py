@@ -22,7 +22,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 
 if TYPE_CHECKING:
-    from etcdpilot.applying.requesting import ImportedCertificates
+    from etcdpilot.workflows.certificate_requests import ImportedCertificates
 
 
 @click.command("import")
@@ -53,7 +53,7 @@ def import_(
     FILE contains one or more certificates, and intermediates if there are any. Each certificate is
     assigned to the member that has its key.
     """
-    from etcdpilot.applying.requesting import import_certificates
+    from etcdpilot.workflows.certificate_requests import import_certificates
 
     if not files and ca is None and peer_ca is None:
         raise click.UsageError("Missing argument: signed certificate files, or --ca FILE.")

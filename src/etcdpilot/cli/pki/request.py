@@ -19,8 +19,8 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 
 if TYPE_CHECKING:
-    from etcdpilot.applying.requesting import SigningRequest
     from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.workflows.certificate_requests import SigningRequest
 
 
 PATH = click.Path(path_type=Path)
@@ -39,7 +39,7 @@ def request(
     The keys stay in the state directory. NAME is a member that needs new keys and requests, or
     `operator` for etcdpilot's own client certificate.
     """
-    from etcdpilot.applying.requesting import make_requests
+    from etcdpilot.workflows.certificate_requests import make_requests
 
     chosen = select_cluster(file, state)
     with locked(StateFolder(chosen.state), "pki request", datetime.now(UTC)):

@@ -8,11 +8,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.applying.client_files import issued_certificate
-from etcdpilot.applying.clients import ClientOptions
 from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.features.monitor.scraping import ClientFiles
 from etcdpilot.files.writing import Owner, find_owner
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.planning.certificates import is_running_out
 from etcdpilot.state.clients import issued_clients, issued_to
 from etcdpilot.state.directory import StateFolder

@@ -1,0 +1,47 @@
+"""What the user asks for in a client certificate, and where its files go."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.files.writing import Owner
+from etcdpilot.model.certificates import (
+    DistinguishedName,
+)
+
+if TYPE_CHECKING:
+    pass
+
+
+@dataclass(frozen=True, slots=True)
+class ClientOptions:
+    """`name`: of the files. `force`: overwrite other files.
+
+    Without a common name or an organisation, a renewal keeps those of the certificate that it
+    replaces. Without an owner, it keeps owner and mode of each file.
+    """
+
+    name: str
+    common_name: str
+    directory: Path
+    organisation: DistinguishedName = ()
+    lifetime: timedelta | None = None
+    force: bool = False
+    owner: Owner | None = None
+    names_user: bool = True  # False: without a common name, which etcd refuses over HTTP
+    announced: bool = True
+
+    @property
+    def certificate(self) -> Path:
+        return self.directory / f"{self.name}.crt"
+
+    @property
+    def key(self) -> Path:
+        return self.directory / f"{self.name}.key"
+
+    @property
+    def trusted(self) -> Path:
+        return self.directory / "ca.crt"
