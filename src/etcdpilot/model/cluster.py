@@ -23,6 +23,7 @@ from etcdpilot.model.abilities import (
 from etcdpilot.model.addresses import bracketed, host_part
 from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.given import GivenFiles, Signer
+from etcdpilot.model.issuers import Issuer, given_issuer, installed_issuer, own_issuer
 from etcdpilot.model.logins import HostKeys as HostKeys
 from etcdpilot.model.logins import Ssh as Ssh
 from etcdpilot.model.member_refs import earlier, retired
@@ -250,6 +251,12 @@ class Tls:
         return self.given is None and not self.installed
 
     @property
+    def issuer(self) -> Issuer:
+        if self.given:
+            return given_issuer(self.given)
+        return installed_issuer() if self.installed else own_issuer(self.signer)
+
+    @property
     def has_client_file(self) -> bool:
         """Whether etcdpilot installs a client certificate on the hosts."""
         return bool(self.client_file) and not self.installed
@@ -402,6 +409,11 @@ class ClusterSpec:
     @property
     def encrypted(self) -> bool:
         return self.tls.mode is TlsMode.MUTUAL
+
+    @property
+    def issues_certificates(self) -> bool:
+        """Whether the members have certificates, and etcdpilot issues them."""
+        return self.encrypted and self.tls.issuer.issues_here
 
     @property
     def names(self) -> frozenset[str]:
