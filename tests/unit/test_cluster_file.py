@@ -391,8 +391,8 @@ def test_provided_certificates_may_be_in_another_directory() -> None:
         "cluster.yaml",
         "/srv/files",
     )
-    assert loaded.spec.tls.given is not None
-    assert loaded.spec.tls.given.client_ca == "/srv/pki/client-ca.pem"
+    assert loaded.spec.tls.issuer.provided_files is not None
+    assert loaded.spec.tls.issuer.provided_files.client_ca == "/srv/pki/client-ca.pem"
 
 
 def keeping(policy: str) -> str:

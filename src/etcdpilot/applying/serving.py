@@ -54,7 +54,7 @@ async def working_ports(name: str, context: StepContext) -> list[HandshakeTarget
 
 def authorities_of(role: str, context: StepContext) -> bytes:
     """Those that sign for the client ports or the peer ports. Empty if there are none yet."""
-    given, state = context.wanted.tls.given, context.state
+    given, state = context.wanted.tls.issuer.provided_files, context.state
     if role == "peer" and given is None:
         return anchors(peer_authority(context.wanted), context)
     path = state.root / given.of("peer_ca") if given and role == "peer" else state.client_ca

@@ -42,7 +42,7 @@ def with_given(
 ) -> RecordedState:
     """`recorded`, with what is known about given certificates or a given signer. `root` is the
     state directory."""
-    given, signer = wanted.tls.given, wanted.tls.signer
+    given, signer = wanted.tls.issuer.provided_files, wanted.tls.issuer.provided_authority
     if signer is not None and wanted.encrypted:
         return replace(recorded, given=GivenObservation(signer=look_at_signer(signer, now)))
     if given is None or not wanted.encrypted:

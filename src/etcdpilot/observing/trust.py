@@ -37,7 +37,7 @@ def with_trust(
     recorded: RecordedState, wanted: ClusterSpec, root: Path, observed: Observation
 ) -> RecordedState:
     """`recorded`, with the certificates that would be rejected during the change."""
-    given = wanted.tls.given
+    given = wanted.tls.issuer.provided_files
     running = [host for host in observed.reachable.values() if host.process is not None]
     if given is None or not recorded.formed or not running:
         return recorded  # members that start read all files again

@@ -70,7 +70,7 @@ def started_by_hand(wanted: ClusterSpec, host: HostObservation) -> int:
 
 def comparable(wanted: ClusterSpec, options: Mapping[str, str]) -> dict[str, str]:
     """The options whose difference is a reason to restart such a member."""
-    ignored = OF_ETCDPILOT if wanted.tls.issued_here else OF_ETCDPILOT - CERTIFICATES
+    ignored = OF_ETCDPILOT if wanted.tls.issuer.issues_here else OF_ETCDPILOT - CERTIFICATES
     return {name: value for name, value in options.items() if name not in ignored}
 
 

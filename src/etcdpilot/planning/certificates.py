@@ -19,7 +19,7 @@ from etcdpilot.rendering.security import accepts_clients_as_peers
 def open_peer_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
     """For a new cluster. An existing one only gets a warning."""
     if (
-        wanted.tls.signer is None
+        wanted.tls.issuer.creates_authorities
         and not wanted.tls.clients_may_be_peers
         and accepts_clients_as_peers(wanted)
     ):
@@ -39,7 +39,7 @@ def unaccepted_peer_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """
     wanted, membership = inputs.wanted, inputs.observed.membership
     joining = [member for member in wanted.members if member.name not in membership.voters]
-    if not wanted.encrypted or not wanted.tls.issued_here:
+    if not wanted.issues_certificates:
         return
     for name, host in inputs.observed.reachable.items():
         options = running_options(host.process) if host.process else {}
@@ -61,17 +61,13 @@ def authority_steps(
 ) -> Iterator[CreateAuthorities | IssueOperatorCertificate]:
     """Create missing authorities, and the client certificate of etcdpilot."""
     wanted, recorded = inputs.wanted, inputs.recorded
-    if not wanted.encrypted:
-        return
-    if wanted.tls.installed:
-        return
-    if wanted.tls.given is not None:
-        if not recorded.has_operator:
-            yield CreateAuthorities(())
+    if wanted.encrypted and wanted.tls.issuer.copies_operator and not recorded.has_operator:
+        yield CreateAuthorities(())
+    if not wanted.issues_certificates:
         return
     needed = authority_names(wanted)
     missing = tuple(name for name in needed if recorded.authority(name) is None)
-    how = "make" if wanted.tls.signer is None else "take"
+    how = "make" if wanted.tls.issuer.creates_authorities else "take"
     if missing:
         yield CreateAuthorities(missing, how)
     elif signer_was_renewed(wanted, recorded):
@@ -113,7 +109,7 @@ def operator_due(inputs: PlanningInput) -> str:
     recorded = inputs.recorded
     name = client_authority(inputs.wanted)
     own, signer = recorded.operator, recorded.authority(name)
-    if signer is None or not inputs.wanted.tls.issued_here:
+    if signer is None or not inputs.wanted.tls.issuer.issues_here:
         return ""
     if not recorded.has_operator:
         return "it is missing, or does not match its key"

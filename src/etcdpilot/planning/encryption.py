@@ -167,7 +167,7 @@ def tls_migration_warnings(inputs: PlanningInput) -> Iterator[str]:
         yield (
             "Clients need certificates, too. If they have none yet, answer no, and create them before you go on:\n"
             "      etcdpilot pki client NAME --out DIR"
-            if inputs.wanted.tls.issued_here
+            if inputs.wanted.tls.issuer.issues_here
             else "Clients need certificates of your authority, too."
         )
     has_users = inputs.wanted.auth is not None and inputs.wanted.auth.enabled

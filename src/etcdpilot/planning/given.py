@@ -21,7 +21,7 @@ UNTOUCHED = "Nothing was changed."
 
 def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     wanted, recorded = inputs.wanted, inputs.recorded
-    given = wanted.tls.given
+    given = wanted.tls.issuer.provided_files
     yield from signer_refusals(wanted, recorded)
     if given is None or not wanted.encrypted:
         return
@@ -51,7 +51,7 @@ def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     expired."""
     own, observed = inputs.recorded.operator, inputs.observed
     if (
-        inputs.wanted.tls.installed
+        inputs.wanted.tls.issuer.borrows_operator
         and own is not None
         and own.not_after <= inputs.now
         and not isinstance(observed.etcd.members, Known)

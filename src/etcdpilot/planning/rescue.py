@@ -119,7 +119,7 @@ def files_due(inputs: PlanningInput) -> Files:
 
 def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Refusal]:
     wanted, observed, recorded = inputs.wanted, inputs.observed, inputs.recorded
-    if not wanted.encrypted or not wanted.tls.issued_here:
+    if not wanted.issues_certificates:
         yield none_of_ours(wanted)
         return
     if new_authority and (refusal := no_other_signer(wanted, recorded)):

@@ -67,7 +67,7 @@ def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
     if wanted.tls.has_client_file:
         return
     here = "Let this machine take the backups:\n    etcdpilot backup schedule"
-    if wanted.encrypted and wanted.tls.issued_here:
+    if wanted.issues_certificates:
         here = (
             "Put a client certificate for root on the hosts: write `client-file: client` below `tls` in the cluster file. "
             "Then run:\n    etcdpilot apply\n    etcdpilot backup schedule --on-members\n"

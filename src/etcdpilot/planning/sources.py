@@ -65,9 +65,7 @@ def named(
     wanted: ClusterSpec, member: MemberSpec, recorded: RecordedState
 ) -> tuple[tuple[str, ...], tuple[str, ...]] | None:
     """The names and the addresses in its peer certificate, or None."""
-    if wanted.tls.installed:
-        return None
-    if wanted.tls.given is None:
+    if wanted.tls.issuer.issues_here:
         spec = peer_certificate(wanted, member)
         return spec.dns_names, spec.ip_addresses
     for pair in recorded.given.pairs:
@@ -77,6 +75,6 @@ def named(
 
 
 def remedy(wanted: ClusterSpec, missing: str) -> str:
-    if not wanted.tls.issued_here:
+    if not wanted.tls.issuer.issues_here:
         return f"Have a new certificate issued that also covers {missing}."
     return f"Add extra-names: [{missing}] to the member in the cluster file."

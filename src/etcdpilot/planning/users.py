@@ -194,7 +194,7 @@ def member_backup_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     asked = wanted.backup is not None and wanted.backup.on_members.scheduled
     if (asked or inputs.recorded.members_back_up) and not wanted.tls.has_client_file:
         remedy = "Remove `backup.on-members` from the cluster file, and run:"
-        if not wanted.tls.installed:
+        if wanted.tls.issuer.installs_files:
             remedy = f"Add `client-file: client` to `tls` in the cluster file. Or:\n{remedy}"
         yield Refusal(
             "With authentication, the members could not take their backups any more.",

@@ -37,9 +37,9 @@ def certificate_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, 
     """
     if not spec.encrypted:
         return ()
-    if spec.tls.given is not None:
-        return given_files(spec, member, spec.tls.given, files_owner(spec, member))
-    if spec.tls.installed:
+    if provided := spec.tls.issuer.provided_files:
+        return given_files(spec, member, provided, files_owner(spec, member))
+    if not spec.tls.issuer.installs_files:
         return installed_files(spec, member)
     return (*authority_files(spec, member), *leaf_files(spec, member), *client_files(spec, member))
 

@@ -88,7 +88,7 @@ def place_of(
     programs read other paths only after a restart. A certificate of another cluster, of a member or
     of the operator is not overwritten, and neither is a file that its user could not change itself.
     """
-    if not wanted.encrypted or not wanted.tls.issued_here:
+    if not wanted.issues_certificates:
         return ClientAccess(wanted.client_urls)
     paths = named_paths(consumer, observed.files)
     there = observed.certificate(paths[1]) if paths else None

@@ -29,7 +29,7 @@ def peer_check(spec: ClusterSpec, member: MemberSpec) -> dict[str, str]:
         return {}
     name = peers_common_name(spec)
     options = dict(member.options)
-    if not name or not (spec.tls.single_authority or spec.tls.given):
+    if not name or (spec.tls.issuer.issues_here and not spec.tls.single_authority):
         return {}
     if "peer-cert-allowed-cn" in options or "peer-cert-allowed-hostname" in options:
         return {}
@@ -39,7 +39,7 @@ def peer_check(spec: ClusterSpec, member: MemberSpec) -> dict[str, str]:
 def accepts_clients_as_peers(spec: ClusterSpec) -> bool:
     """Whether every client certificate is accepted at the peer port, where all data can be
     changed."""
-    if not spec.encrypted or not spec.tls.issued_here or not spec.tls.single_authority:
+    if not spec.issues_certificates or not spec.tls.single_authority:
         return False
     return any(
         not peer_check(spec, member)
@@ -50,8 +50,8 @@ def accepts_clients_as_peers(spec: ClusterSpec) -> bool:
 
 def peers_common_name(spec: ClusterSpec) -> str:
     """The common name of all peer certificates; empty if each has the name of its member."""
-    if spec.tls.subject.common_name or spec.tls.given is not None:
-        # For given certificates, the name is only known if the cluster file has it.
+    if spec.tls.subject.common_name or not spec.tls.issuer.issues_here:
+        # If somebody else issues them, the name is only known if the cluster file has it.
         return spec.tls.subject.common_name
     if spec.tls.profile is Profile.SHARED:
         return shared_common_name(spec)
