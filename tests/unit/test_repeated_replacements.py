@@ -13,6 +13,7 @@ from etcdpilot.model.plans import Plan
 from etcdpilot.model.status import Status
 from etcdpilot.observing.status import status_of
 from etcdpilot.planning.membership import REDUCED_REDUNDANCY
+from etcdpilot.planning.repairs import other_changes
 from etcdpilot.planning.starting import is_housekeeping
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows import members, opening
@@ -102,3 +103,14 @@ async def test_replacing_a_member_again_looks_for_the_one_that_leaves_on_its_own
     assert [each.host for each in former] == [f"10.0.0.{leaves}"]
     others = left_machines(replace(wanted, former=former), replacement.state)
     assert [each.host for each in others] == [f"10.0.0.{is_left}"]
+
+
+async def test_the_steps_of_a_replacement_are_no_other_changes(replacement: Replacement) -> None:
+    """Also what remains after an interruption."""
+    replacement.site.dies("b")
+    replacement.use(await replacement.edit(TEXT, "10.0.0.9"))
+    steps = replacement.plan().steps
+    assert steps
+    for each in steps:
+        assert not list(other_changes(replacement.plan(), "b")), f"before: {each.step}"
+        replacement.site.do(each.step)

@@ -108,6 +108,10 @@ class MemberEntry:
     client_urls: tuple[str, ...]
     is_learner: bool
 
+    def is_at(self, peer_urls: tuple[str, ...]) -> bool:
+        """Whether the member list has these peer URLs, in any order: etcd sorts them."""
+        return set(self.peer_urls) == set(peer_urls)
+
 
 @dataclass(frozen=True, slots=True)
 class MemberList:

@@ -176,10 +176,7 @@ def peer_url_updates(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator
             continue
         if entry.is_learner:  # see `learners_to_add_again`
             continue
-        if (
-            set(entry.peer_urls) != set(member.advertise_peer_urls)
-            and inputs.observed.membership.quorum.holds
-        ):
+        if not entry.is_at(member.advertise_peer_urls) and inputs.observed.membership.quorum.holds:
             yield UpdateMember(member.name, as_hex(entry.id), member.advertise_peer_urls)
 
 

@@ -97,7 +97,7 @@ def move_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> P
     """The others look for it at the new address from then on, so it must be spared until it
     listens there."""
     entry = inputs.entries[name]
-    if entry.peer_urls == peer_urls:
+    if entry.is_at(peer_urls):
         return plan_of(inputs)
     step = UpdateMember(name, as_hex(entry.id), peer_urls)
     return plan_of(inputs, [step], move_refusals(inputs, name))

@@ -130,7 +130,7 @@ def learners_to_add_again(inputs: PlanningInput) -> dict[str, str]:
         # Only a member that has run before has a name in the list.
         if entry.name and not has_own_data(name, host, inputs):
             found[name] = "it has lost the data that it copied"
-        elif set(entry.peer_urls) != set(member.advertise_peer_urls):
+        elif not entry.is_at(member.advertise_peer_urls):
             found[name] = "its address has changed before it could vote"
     return found
 

@@ -110,7 +110,7 @@ def rolling_steps(inputs: PlanningInput, changes: Files, reasons: dict[str, str]
             # Before a unit names this program: the member may crash at any time.
             yield InstallBinaries((name,), str(inputs.wanted.version))
             installs = False
-        if entry is not None and set(entry.peer_urls) != set(member.advertise_peer_urls):
+        if entry is not None and not entry.is_at(member.advertise_peer_urls):
             yield UpdateMember(name, as_hex(entry.id), member.advertise_peer_urls)
         if name in elsewhere:  # moving the data stops it
             yield from hand_over(name, inputs, names)
