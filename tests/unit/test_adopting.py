@@ -110,13 +110,13 @@ def test_every_layout_of_other_tools_is_tested() -> None:
 def test_without_the_ca_key_the_certificates_of_an_adopted_cluster_are_not_managed() -> None:
     spec = described(recorded("kubespray"))
     (member,) = spec.members
-    assert spec.tls.installed and not spec.tls.issued_here
+    assert spec.tls.installed and not spec.tls.issuer.issues_here
     assert spec.certificate_paths(member).server_cert.startswith("/etc/ssl/etcd/ssl/member-")
 
 
 def test_with_the_ca_key_etcdpilot_issues_certificates() -> None:
     spec = described(recorded("etcdadm"), ca_key="/etc/etcd/pki/ca.key")
-    assert spec.tls.issued_here and spec.tls.single_authority
+    assert spec.tls.issuer.issues_here and spec.tls.single_authority
     assert spec.adopted == Adopted("c1", "/etc/etcd/pki/ca.key")
 
 

@@ -208,7 +208,7 @@ def test_scheduled_backups_use_the_given_client_certificate():
 
 def test_the_common_name_of_peers_is_checked_only_if_the_file_sets_it():
     spec = of_others()
-    one = cluster(member(0), tls={"given": spec.tls.given})
+    one = cluster(member(0), tls={"given": spec.tls.issuer.provided_files})
     assert "peer-cert-allowed-cn" not in member_options(one, one.members[0], initial(one))
     named = replace(
         spec, tls=replace(spec.tls, subject=replace(spec.tls.subject, common_name="etcd"))

@@ -45,8 +45,8 @@ if TYPE_CHECKING:
 
 
 async def make_authorities(step: CreateAuthorities, context: StepContext) -> None:
-    if context.wanted.tls.given is not None:
-        take_operator(context.wanted.tls.given, context)
+    if provided := context.wanted.tls.issuer.provided_files:
+        take_operator(provided, context)
         return await context.reconnect()
     await asyncio.to_thread(
         make_missing, step.names, context.wanted, context.state, context.clock.now()
@@ -66,8 +66,8 @@ def make_missing(
     from etcdpilot.pki.authority import make_authority
 
     for name in names:
-        if wanted.tls.signer is not None:
-            state.write_authority(name, signer_pair(wanted.tls.signer, wanted))
+        if signer := wanted.tls.issuer.provided_authority:
+            state.write_authority(name, signer_pair(signer, wanted))
         elif state.authority(name) is None:
             made = make_authority(authority_spec(name, wanted), now)
             key = kept_key(made.key_pem().decode(), wanted)

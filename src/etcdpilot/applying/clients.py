@@ -153,7 +153,7 @@ def specification(wanted: ClusterSpec, options: ClientOptions) -> CertificateSpe
 def signer(wanted: ClusterSpec, state: StateFolder):  # type: ignore[no-untyped-def]
     if not wanted.encrypted:
         raise SpecError(f"{wanted.name} has no certificates: tls.mode is off.")
-    if not wanted.tls.issued_here:
+    if not wanted.tls.issuer.issues_here:
         raise SpecError(
             f"The certificates of {wanted.name} are not issued by etcdpilot.",
             remedy="Request a client certificate from the authority that signs them.",

@@ -82,8 +82,8 @@ def make_next(names: Iterable[str], wanted: ClusterSpec, state: StateFolder, now
 
     for name in names:
         if not places.is_there(places.next_place(state.root, name)):
-            if wanted.tls.signer is not None:
-                pair = signer_pair(wanted.tls.signer, wanted)
+            if signer := wanted.tls.issuer.provided_authority:
+                pair = signer_pair(signer, wanted)
             else:
                 made = make_authority(authority_spec(name, wanted), now)
                 pair = KeptPair(

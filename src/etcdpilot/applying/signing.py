@@ -60,7 +60,7 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
         wanted.tls.sealed and not kept
     ):
         ca_passphrase(new=True)
-    signer = wanted.tls.signer
+    signer = wanted.tls.issuer.provided_authority
     if signer and not kept and is_sealed(key := read(signer.key, is_key=True)):
         load_key(key.encode(), ca_passphrase(), source=signer.key)
 

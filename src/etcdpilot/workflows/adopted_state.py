@@ -30,7 +30,7 @@ ABOUT_TO_EXPIRE = timedelta(days=1)
 async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
     """Fill the state directory of an adopted cluster from its hosts, before the first command."""
     assert wanted.adopted is not None
-    if wanted.tls.installed:
+    if wanted.tls.issuer.borrows_operator:
         await copy_certificate(wanted, state, hosts)
     elif wanted.encrypted:
         host, options = await any_running(wanted, hosts)

@@ -34,7 +34,7 @@ class SigningRequest:
 def require_requested(wanted: ClusterSpec) -> GivenFiles:
     """The paths for imported certificates. SpecError unless the cluster file contains
     `certificates: requested`."""
-    given = wanted.tls.given if wanted.encrypted else None
+    given = wanted.tls.issuer.provided_files if wanted.encrypted else None
     if given is None or not given.imported:
         raise SpecError(
             f"etcdpilot does not create certificate requests for {wanted.name}.",

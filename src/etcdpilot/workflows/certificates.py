@@ -120,7 +120,7 @@ def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:
     urls = [url for each in state.machines() for url in each["advertise_peer_urls"]]
     has_run = bool(urls) and all(url.startswith("http://") for url in urls)
     has_authorities = any((state.root / AUTHORITIES).rglob("*.crt"))  # perhaps without their keys
-    return has_run and not has_authorities and wanted.encrypted and wanted.tls.issued_here
+    return has_run and not has_authorities and wanted.issues_certificates
 
 
 def issue_client(

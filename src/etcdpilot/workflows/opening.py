@@ -123,7 +123,7 @@ async def open_through(
 
         await fill_state(wanted, state, hosts)
         state.write_machines([document_of(member) for member in wanted.members])
-    elif wanted.tls.installed:
+    elif wanted.tls.issuer.borrows_operator:
         from etcdpilot.workflows.adopted_state import renew_copy
 
         await renew_copy(wanted, state, hosts)
@@ -425,7 +425,8 @@ def with_others(context: ClusterContext, recorded: RecordedState) -> RecordedSta
     that the cluster file asks of members."""
     on_members = recorded.members_back_up or apply_schedules_members(context.wanted)
     recorded = replace(recorded, members_back_up=on_members)
-    if context.wanted.tls.given is None and context.wanted.tls.signer is None:
+    issuer = context.wanted.tls.issuer
+    if not (issuer.provided_files or issuer.provided_authority):
         return recorded
     from etcdpilot.observing.given_certificates import with_given
 

@@ -62,7 +62,7 @@ async def take_over(
         )
     copies = await stored_copies(store, wanted.name)
     private = private_key_for(public, secret(public))
-    operator = ROOT if wanted.tls.issued_here else ""
+    operator = ROOT if wanted.tls.issuer.issues_here else ""
     trusted = await trusted_by_members(wanted)
     name, found = newest_of_cluster(copies, private, trusted, operator)
     state, clock = StateFolder(root), SystemClock()

@@ -28,7 +28,7 @@ def client_files(chosen: SelectedCluster, directory: Path | None, owner: str | N
     With certificates that somebody else makes, it is the one that etcdpilot itself uses.
     """
     state = StateFolder(chosen.state)
-    if chosen.wanted.tls.given is not None:
+    if chosen.wanted.tls.issuer.copies_operator:
         own = (state.client_ca, state.operator_certificate, state.operator_key)
         return ClientFiles(*(str(path.absolute()) for path in own))
     before = next(

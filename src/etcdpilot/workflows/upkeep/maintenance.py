@@ -94,7 +94,7 @@ async def change(cluster: MaintainedCluster, action: Action) -> tuple[Changed, l
 async def renew_certificates(cluster: MaintainedCluster) -> TaskResult:
     """Those of members, of etcdpilot, and of clients whose files are on this machine."""
     wanted, renewed = cluster.wanted, []
-    if not wanted.has_hosts or not wanted.encrypted or not wanted.tls.issued_here:
+    if not wanted.has_hosts or not wanted.issues_certificates:
         return done(Task.CERTIFICATES, "this cluster's certificates are not issued by etcdpilot")
     for _ in range(2):
         outcome, steps = await change(cluster, Action.CERTIFICATES)
