@@ -243,9 +243,9 @@ def codes_page() -> str:
 def code_text(name: str, found: Explanation) -> str:
     texts = [
         f"### {name}: {escape(found.title)}",
-        f"{escape(found.meaning)} {escape(found.matters)}",
+        f"{escape(str(found.meaning))} {escape(found.matters)}",
     ]
-    return "\n\n".join([*texts, f"**What to do:** {escape(found.todo)}"])
+    return "\n\n".join([*texts, f"**What to do:** {escape(str(found.todo))}"])
 
 
 def troubleshooting_page() -> str:
@@ -253,7 +253,7 @@ def troubleshooting_page() -> str:
     rows: dict[str, list[str]] = {}
     for cause in CAUSES:
         lines = [code(line) for line in log_lines(cause.pattern.pattern)]
-        rows.setdefault(escape(cause.todo), []).extend(lines)
+        rows.setdefault(escape(str(cause.todo)), []).extend(lines)
     found = [("<br>".join(dict.fromkeys(lines)), todo) for todo, lines in rows.items()]
     return f"{TROUBLESHOOTING}\n\n{table(('etcd logs', 'What to do'), found)}\n"
 

@@ -72,7 +72,7 @@ async def diagnosed(
             cluster.pki.authority, certificate.read_bytes(), key.read_bytes()
         )
     config = ClientConfig(tuple(endpoints), credentials, user or None, PASSWORD if user else "")
-    return await diagnose_external_cluster(config, "")
+    return await diagnose_external_cluster(config)
 
 
 async def first_finding(fault: RealFault, binaries: Binaries, folder: Path) -> Finding | None:

@@ -39,6 +39,7 @@ from etcdpilot.features.dashboard.proposals import Proposal, digest
 from etcdpilot.features.dashboard.samples import MOST, Samples
 from etcdpilot.features.dashboard.server import FILES, Dashboard
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import EventType, WatchEvent
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.events import Done, Started
@@ -46,6 +47,7 @@ from etcdpilot.model.files import FileSpec, Text
 from etcdpilot.model.membership import Membership, MemberState, Quorum
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.runs import outline
+from etcdpilot.model.selection import Selection
 from etcdpilot.model.status import MemberRow, Status
 from etcdpilot.model.steps import RestartMember, WriteFiles
 from etcdpilot.planning.proof import planned_steps
@@ -85,7 +87,7 @@ def cluster(tmp_path: Path) -> WatchedCluster:
     def choose() -> Any:
         raise HostFailed("prod", "This test has no cluster.")
 
-    found = WatchedCluster("prod", choose, ExternalCluster(), "", News(), name="prod")
+    found = WatchedCluster("prod", choose, ExternalCluster(), Selection(), News(), name="prod")
     found.status, found.root = status(), tmp_path / "state"
     found.samples.take(found.status, time.time())
     return found
@@ -382,7 +384,7 @@ def test_secrets_are_shown_only_on_request(cluster: WatchedCluster, show: str) -
 @pytest.mark.parametrize("do", TITLES)
 def test_every_action_shows_a_command_that_exists(do: str) -> None:
     action = Action(do, "etcd-1", version="3.6.17", backup="latest", phase="trusted")
-    words = action.words.split()
+    words = list(action.command.words)
     command: click.Command = main
     with click.Context(main, obj={"file": None, "state": None, "output": None}) as context:
         while isinstance(command, click.Group):
@@ -394,7 +396,7 @@ def test_every_action_shows_a_command_that_exists(do: str) -> None:
 
 @pytest.mark.parametrize("do", ["apply", "replace", "remove", "move-leader", "restart", "defrag"])
 def test_a_command_in_a_finding_links_to_its_plan(do: str) -> None:
-    found = action_of(f"etcdpilot {Action(do, 'etcd-1').words}")
+    found = action_of(Action(do, "etcd-1").command)
     assert found is not None and found.do == do
 
 
@@ -413,9 +415,9 @@ def test_after_an_interrupted_restart_only_the_other_members_are_restarted(tmp_p
 
 
 def test_a_page_offers_no_plan_for_a_command_that_lacks_a_name() -> None:
-    assert suggested_action("Add two members: etcdpilot member add NAME HOST") is None
-    assert suggested_action("Replace it:\n    etcdpilot member replace NAME") is None
-    assert suggested_action("Write it: etcdpilot apply") == Action("apply")
+    assert suggested_action("Add two members: " + Command("member add NAME HOST")) is None
+    assert suggested_action(Remedy("Replace it:", Command("member replace NAME"))) is None
+    assert suggested_action("Write it: " + Command("apply")) == Action("apply")
 
 
 async def test_a_plan_is_shown_with_its_steps_and_quorum_before_approval(

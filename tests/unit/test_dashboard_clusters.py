@@ -13,6 +13,7 @@ from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.news import News
+from etcdpilot.model.selection import Selection
 
 MANAGED = {
     "name": "prod",
@@ -41,9 +42,9 @@ def test_commands_to_copy_name_the_state_directory(
     monkeypatch.chdir(tmp_path)
     written(tmp_path / "cluster.yaml", MANAGED)
     (named,) = watched(("cluster.yaml",), "my state", ExternalCluster(), News())
-    assert named.command("apply") == "etcdpilot -f cluster.yaml --state 'my state' apply"
+    assert named.selection == Selection("cluster.yaml", "my state")
     (found,) = watched((), "other", ExternalCluster(), News())
-    assert found.command("apply") == "etcdpilot --state other apply"
+    assert found.selection == Selection(state="other")
 
 
 def test_backups_of_an_external_cluster_are_in_the_store_of_its_file(tmp_path: Path) -> None:
@@ -63,7 +64,9 @@ async def test_the_cluster_is_examined_again_after_its_connections_were_closed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """They are closed when the cluster file changes, also while the cluster is being examined."""
-    cluster = WatchedCluster("prod", lambda: ExternalCluster(), ExternalCluster(), "", News())
+    cluster = WatchedCluster(
+        "prod", lambda: ExternalCluster(), ExternalCluster(), Selection(), News()
+    )
     first, second, examined = object(), object(), asyncio.Event()
     monkeypatch.setattr(News, "has_readers", True)
     context: Any = first

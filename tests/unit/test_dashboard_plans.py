@@ -23,6 +23,7 @@ from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.rotation import Rotation, RotationPhase
 from etcdpilot.model.runs import outline
+from etcdpilot.model.selection import Selection
 from etcdpilot.model.steps import RestartMember
 from etcdpilot.planning.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
@@ -44,7 +45,9 @@ def cluster(tmp_path: Path) -> WatchedCluster:
     def choose() -> Any:
         raise HostFailed("prod", "This test has no cluster.")
 
-    found = WatchedCluster("prod", choose, ExternalCluster(), "-f prod.yaml", News(), name="prod")
+    found = WatchedCluster(
+        "prod", choose, ExternalCluster(), Selection("prod.yaml"), News(), name="prod"
+    )
     found.root = tmp_path / "state"
     StateFolder(found.root).make()
     return found
@@ -133,4 +136,4 @@ def test_the_command_on_the_page_of_a_change_is_for_the_same_cluster(
     record_run(cluster, "restart", NOW).end(None)
     (recorded,) = runs(cluster.root)
     page = run_page(cluster, Planner(cluster), recorded.id, changes=False)
-    assert page is not None and page.command == "etcdpilot -f prod.yaml restart"
+    assert page.command.line(cluster.selection) == "etcdpilot restart -f prod.yaml"

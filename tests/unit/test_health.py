@@ -163,7 +163,7 @@ async def test_a_member_that_fails_is_not_said_to_have_other_data(size, failing)
 
     proof = await Cluster(size, on_call=fail).proof()
     assert (proof.holds, proof.checked) == (False, False)
-    assert proof.why.startswith(f"not checked. {failing}: ")
+    assert str(proof.why).startswith(f"not checked. {failing}: ")
 
 
 @pytest.mark.parametrize(

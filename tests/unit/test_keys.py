@@ -77,4 +77,7 @@ async def test_an_import_does_not_count_lost_leases_of_keys_that_it_leaves_uncha
 
 def test_the_command_that_continues_an_import_still_grants_leases() -> None:
     client: Any = None
-    assert KeyImport(client, only_missing=True, with_leases=True).again == "--only-missing --leases"
+    assert KeyImport(client, only_missing=True, with_leases=True).again == [
+        "--only-missing",
+        "--leases",
+    ]

@@ -46,7 +46,7 @@ def test_a_member_that_reports_no_release_prevents_new_members():
 def test_a_replacement_is_refused_before_the_old_member_is_removed():
     inputs = seen_with({"a": "3.3.27", "b": "3.3.27"}, "kill c")
     (refusal,) = replace_plan(inputs, "c", PEER).refusals
-    commands = [line.split()[1:3] for line in refusal.remedy.splitlines() if line[0] == " "]
+    commands = [line.split()[1:3] for line in str(refusal.remedy).splitlines() if line[0] == " "]
     assert commands == [["member", "remove"], ["upgrade", "3.4"], ["member", "add"]]
 
 

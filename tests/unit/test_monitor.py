@@ -37,6 +37,7 @@ from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.membership import Membership
 from etcdpilot.model.plans import PlannedStep
+from etcdpilot.model.selection import Selection
 from etcdpilot.model.steps import RestartMember
 from etcdpilot.workflows.diagnose import diagnosis_of
 from tests.grafana_schema import schema_problems
@@ -46,9 +47,11 @@ from tests.unit.doctor_evidence import dead as dead_member
 from tests.unit.doctor_evidence import member as healthy_member
 from tests.unit.test_suggested_commands import problem
 
-OURS = of_cluster_file(cluster(member(0), member(1), member(2)), "-f /srv/prod.yaml")
+OURS = of_cluster_file(cluster(member(0), member(1), member(2)), Selection("/srv/prod.yaml"))
 OTHERS = MonitoredCluster(
-    "c1f0", (Target("default", "10.0.0.1:2379", False),), "--endpoints http://10.0.0.1:2379"
+    "c1f0",
+    (Target("default", "10.0.0.1:2379", False),),
+    Selection(endpoints="http://10.0.0.1:2379"),
 )
 CLUSTERS = pytest.mark.parametrize("monitored", [OURS, OTHERS], ids=lambda each: each.name)
 
@@ -79,13 +82,13 @@ def test_members_are_scraped_at_their_client_urls() -> None:
 
 def test_a_separate_url_for_metrics_is_preferred() -> None:
     options = (("listen-metrics-urls", "http://127.0.0.1:2381,http://0.0.0.0:2382"),)
-    found = of_cluster_file(cluster(member(0, options=options)), "")
+    found = of_cluster_file(cluster(member(0, options=options)), Selection())
     assert found.targets == (Target("etcd-0", "10.0.0.11:2382", False),)
 
 
 def test_a_metrics_url_on_loopback_is_not_used() -> None:
     options = (("listen-metrics-urls", "http://127.0.0.1:2381"),)
-    found = of_cluster_file(cluster(member(0, options=options)), "")
+    found = of_cluster_file(cluster(member(0, options=options)), Selection())
     assert found.targets == (Target("etcd-0", "10.0.0.11:2379", True),)
 
 
@@ -93,7 +96,7 @@ def test_a_member_whose_address_is_not_known_yet_is_refused() -> None:
     unread = ("https://etcd-0.interface.invalid:2379",)
     wanted = cluster(member(0, interface="eth1", advertise_client_urls=unread))
     with pytest.raises(SpecError, match="address of etcd-0"):
-        of_cluster_file(wanted, "")
+        of_cluster_file(wanted, Selection())
 
 
 def test_endpoints_that_belong_to_no_member_are_omitted() -> None:

@@ -15,6 +15,7 @@ from etcdpilot.console.progress import ProgressDisplay
 from etcdpilot.console.status import status_text, suggested_commands, summary, worst_text
 from etcdpilot.console.text import wrapped
 from etcdpilot.etcd.errors import Failure
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import Header, MemberEntry
 from etcdpilot.model.cluster import HostKind, Roster, RosterEntry
 from etcdpilot.model.events import Waiting
@@ -130,8 +131,8 @@ def test_status_names_the_command_for_a_member_that_is_down() -> None:
         Known(entries), (("etcd-0", Unknown("it does not accept connections")),)
     )
     found = status_of(ROSTER, observed, membership(ROSTER, observed, MEMORY), {}, MEMORY)
-    without_quorum = "\n".join(suggested_commands(found, cluster()))
-    with_quorum = "\n".join(suggested_commands(replace(found, quorum=Quorum(3, 2)), cluster()))
+    without_quorum = Remedy(*suggested_commands(found, cluster()))
+    with_quorum = Remedy(*suggested_commands(replace(found, quorum=Quorum(3, 2)), cluster()))
     assert (
         "etcdpilot apply" in with_quorum
         and "etcdpilot member replace etcd-0 --host HOST" in with_quorum
@@ -146,7 +147,10 @@ def test_status_says_only_how_to_build_a_cluster_that_does_not_exist() -> None:
     observed = EtcdObservation(SILENT, (("etcd-0", SILENT),))
     found = status_of(ROSTER, observed, membership(ROSTER, observed, MEMORY), {}, MEMORY)
     found = replace(
-        found, backups=Backups(None, None, None, (MissingSchedule("No schedule.", "this"),))
+        found,
+        backups=Backups(
+            None, None, None, (MissingSchedule("No schedule.", Command.shell("this")),)
+        ),
     )
     assert unstyle(status_text(found)) == (
         "✗ dev does not exist. To build it:\n    etcdpilot apply"

@@ -17,6 +17,7 @@ import pytest
 from etcdpilot.applying import upgrades as applying
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.cli.upgrade import complete_release
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.cluster import Automatic, Directory, TlsMode
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.files import Text
@@ -271,7 +272,7 @@ def test_a_stopped_cluster_starts_without_the_member_that_lost_its_data():
     lost(simulated, "etcd-2")
     found = simulated.plan()
     assert [each.step for each in found.steps] == [StartMembers(("etcd-0", "etcd-1"))]
-    assert "etcdpilot member replace etcd-2" in "".join(found.warnings)
+    assert "etcdpilot member replace etcd-2" in Remedy(*found.warnings)
 
 
 def test_a_member_without_data_is_replaced_in_one_run_in_a_stopped_cluster():

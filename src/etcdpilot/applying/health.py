@@ -7,6 +7,7 @@ hold the same data. The key has a lease, so that an interrupted check leaves not
 from __future__ import annotations
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.answers import AlarmType
 from etcdpilot.model.comparison import Effort, HashOfPresentKeys, differences
 from etcdpilot.model.errors import ClusterFailed
@@ -96,12 +97,12 @@ async def write_proof(connection: ClusterConnection, key: str) -> Proof:
     return Proof(WRITE, "", True)
 
 
-def why_failed(error: ClusterFailed) -> str:
+def why_failed(error: ClusterFailed) -> Advice:
     """In one line. A user without the permission learns what is missing."""
     from etcdpilot.etcd.errors import Denied
 
     return (
-        f"not checked. {error.what} {error.remedy}"
+        f"not checked. {error.what} " + error.advice
         if isinstance(error, Denied)
         else error.why or error.what
     )
@@ -122,7 +123,7 @@ async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -
         return Proof(SAME_DATA, "", False, f"{difference.culprits}; hashes {difference.text}")
     for name, each in digests.items():
         if isinstance(each, Unknown):
-            why = f"not checked. {name}: {each.why}. {each.remedy}".rstrip()
+            why = f"not checked. {name}: {each.why}." + (" " + each.remedy if each.remedy else "")
             return Proof(SAME_DATA, "", False, why, checked=False)
     if any(isinstance(each, HashOfPresentKeys) for each in known.values()):
         return Proof(SAME_DATA, "", True, "all present keys were compared, but no old revisions")

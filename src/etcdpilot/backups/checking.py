@@ -25,6 +25,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.permissions import is_trusted
 from etcdpilot.libs.snapshot.values import Expected, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 
@@ -94,7 +95,7 @@ async def _manifest_named(word: str, store: SnapshotStore, cluster: str) -> Mani
     if not stored.backups:
         raise SpecError(
             f"There is no backup of {cluster} in {store.url}.",
-            remedy="To create one:\n    etcdpilot backup save",
+            remedy=Remedy("To create one:", Command("backup save")),
         )
     now = datetime.now(UTC)
     past = [each for each in stored.backups if each.taken_at <= now]

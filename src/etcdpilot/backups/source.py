@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Mapping
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import MemberStatus
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
@@ -33,7 +34,7 @@ async def choose_source(connection: ClusterConnection) -> str:
         raise ClusterFailed(
             "No member answers, so no snapshot can be taken.",
             why=whys,
-            remedy="Start the members:\n    etcdpilot up",
+            remedy=Remedy("Start the members:", Command("up")),
         )
     if len({status.cluster_id for status in candidates.values()}) > 1:
         raise Refused(

@@ -14,7 +14,6 @@ from etcdpilot.console.endpoints import (
     ExternalCluster,
     choose_cluster,
     with_endpoints,
-    words_to_select,
 )
 from etcdpilot.console.selecting import with_file, with_output
 from etcdpilot.console.suggestions import say
@@ -99,12 +98,12 @@ def find_diagnosis(
     effort = Effort.COMPLETE if compare_data else None
     chosen = choose_cluster(file, state, external)
     if isinstance(chosen, ExternalCluster):
-        config, name, options = chosen.config(), chosen.name, words_to_select(file, external)
+        config, name = chosen.config(), chosen.name
 
         async def from_outside(earlier: Diagnosis | None) -> Diagnosis:
             from etcdpilot.workflows.diagnose import diagnose_external_cluster
 
-            return await diagnose_external_cluster(config, options, name, earlier, effort=effort)
+            return await diagnose_external_cluster(config, name, earlier, effort=effort)
 
         return from_outside
 

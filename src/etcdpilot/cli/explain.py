@@ -16,17 +16,16 @@ from etcdpilot.console.selecting import with_output
 def explain(code: str | None, output: str) -> None:
     """Explain a code in a message: what it means, why it matters and what to do. Without CODE, list
     all codes."""
-    from dataclasses import asdict
 
     from etcdpilot.console import explanations
     from etcdpilot.model.codes import EXPLANATIONS
 
     if code is None:
-        found = {name: asdict(each) for name, each in EXPLANATIONS.items()}
+        found = {name: explanations.explanation_document(name) for name in EXPLANATIONS}
         click.echo(json.dumps(found, indent=2) if output == "json" else explanations.list_text())
         return
     name = explanations.find_code(code)
     if output == "json":
-        click.echo(json.dumps({"code": name, **asdict(EXPLANATIONS[name])}, indent=2))
+        click.echo(json.dumps({"code": name, **explanations.explanation_document(name)}, indent=2))
     else:
         click.echo(explanations.explanation_text(name))

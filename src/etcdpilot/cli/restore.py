@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import suggestions
+from etcdpilot.console.advice import shown
 from etcdpilot.console.backup_stores import Finder, is_path
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Question, Terminal, confirm, confirm_name, format_of
@@ -258,7 +259,7 @@ def after_text(chosen: SelectedCluster) -> str:
     if restore is not None and restore.kept:
         lines.append("The data from before was kept on the hosts:")
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
-    lines += map(clean, programs or (others,))
+    lines += (clean(shown(each)) for each in programs or (others,))
     if chosen.wanted.auth is not None:
         lines += [
             "Its users and passwords are those of the backup. To correct them:",

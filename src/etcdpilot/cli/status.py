@@ -12,9 +12,9 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console import status as looks
+from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, with_endpoints
 from etcdpilot.console.selecting import SelectedCluster, with_file, with_output
-from etcdpilot.console.suggestions import say
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.kept_data import is_being_destroyed
@@ -58,7 +58,7 @@ def say_what_to_do(found: Status, chosen: SelectedCluster | ExternalCluster) -> 
         with suppress(SpecError):  # a damaged record: `pki status` reports it
             rotation = StateFolder(chosen.state).rotation()
             if rotation is not None:
-                say(f"! {rotation.reminder}")
+                say("! " + rotation.reminder)
     if worst := looks.worst_text(found):
         say(worst)
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.defaults import Document
 from etcdpilot.clusterfile.report import Path, Report
+from etcdpilot.model.advice import mention
 
 TLS: Path = ("tls",)
 # Settings that have no effect on given certificates.
@@ -76,8 +77,8 @@ def conflicting_settings(
     if kind == "installed" and not is_adopted:
         yield (
             (*TLS, "certificates"),
-            "can only be `installed` for a cluster that `etcdpilot adopt` has described; remove it, or write another "
-            "value",
+            f"can only be `installed` for a cluster that {mention('adopt')} has described; remove it, or write "
+            "another value",
         )
     if tls.signer and tls.authorities == "separate":
         yield (

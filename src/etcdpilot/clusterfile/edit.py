@@ -32,6 +32,7 @@ from etcdpilot.libs.yaml_text import (
     written,
 )
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd_options import translated
@@ -60,7 +61,7 @@ def remove_member(
     spec = load(text, file_name, folder).spec
     place = _position(text, name, file_name)
     if len(value_of(_root(text), "members").value) == 1:
-        remedy = "To stop the cluster, run:\n    etcdpilot down"
+        remedy = Remedy("To stop the cluster, run:", Command("down"))
         raise SpecError(
             f"{name} is the only member of {file_name}.",
             why="A cluster needs at least one member.",

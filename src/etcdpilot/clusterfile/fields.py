@@ -15,6 +15,7 @@ import unicodedata
 from datetime import timedelta
 
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import mention
 from etcdpilot.model.backups import interval_of
 from etcdpilot.model.versions import Version
 
@@ -316,7 +317,7 @@ def member_id(text: str) -> str:
         MEMBER_ID,
         text,
         "a member ID",
-        "write it as `etcdpilot status` shows it, such as 8e9e05c52164694d",
+        f"write it as {mention('status')} shows it, such as 8e9e05c52164694d",
     )
     if not int(text, 16):
         raise ValueError("no member has the ID 0")
@@ -352,7 +353,7 @@ def recovery_key(text: str) -> str:
         RECOVERY_KEY,
         text,
         "a recovery key",
-        "write the line that `etcdpilot state new-key` prints",
+        f"write the line that {mention('state new-key')} prints",
     )
     return text
 

@@ -26,11 +26,17 @@ from etcdpilot.clusterfile.report import Path, Report, path_text
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.clusterfile.yamltree import NotYaml, YamlTree, read_tree
 from etcdpilot.files.reading import folder_of
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.releases import warnings_when_building
 from etcdpilot.model.versions import Version
 
-SCHEMA_HINT = "`etcdpilot schema` prints all keys of a cluster file. `etcdpilot init HOST…` prints a complete cluster file."
+SCHEMA_HINT = (
+    Command("schema")
+    + " prints all keys of a cluster file. "
+    + Command("init HOST…")
+    + " prints a complete cluster file."
+)
 
 
 def load_file(path: str | FilePath) -> Loaded:

@@ -12,6 +12,7 @@ from pathlib import Path
 from etcdpilot.files.writing import write_private
 from etcdpilot.hosts.port_reservations import Reservations
 from etcdpilot.model.addresses import is_address
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases.local_binaries import LocalBinary, named
 from etcdpilot.state.directory import StateFolder
@@ -108,7 +109,8 @@ def require_loopback(address: str) -> None:
         raise SpecError(
             f"{address} is not a loopback address.",
             why="A local cluster can only be reached from this machine.",
-            remedy="Use 127.0.0.1 or ::1; for members on other machines write a cluster file: etcdpilot init",
+            remedy="Use 127.0.0.1 or ::1; for members on other machines write a cluster file: "
+            + Command("init"),
         )
 
 

@@ -9,7 +9,7 @@ import click
 
 from etcdpilot.console.groups import TYPED
 from etcdpilot.console.suggestions import completed
-from etcdpilot.model.advice import Advice, rendered
+from etcdpilot.model.advice import Advice, Command, rendered
 from etcdpilot.model.selection import Selection
 
 # A `Selection` has fields for these. The value of --user may contain a password.
@@ -50,7 +50,9 @@ def with_given(cluster: Selection, ctx: click.Context) -> Selection:
     return replace(cluster, verb=verb, arguments=tuple(arguments), options=tuple(options))
 
 
-def shown(advice: Advice) -> str:
+def shown(advice: Advice | Command) -> str:
+    if isinstance(advice, Command):
+        return advice.line(selection())
     return completed(rendered(advice, selection()))
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
@@ -11,9 +10,10 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.selecting import Command, SelectedCluster, select_cluster
+from etcdpilot.console.selecting import Callback, SelectedCluster, select_cluster
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.bbolt import BoltFile
 
 
-def store_option(name: str, other: str) -> Callable[[Command], Command]:
+def store_option(name: str, other: str) -> Callable[[Callback], Callback]:
     return click.option(
         name,
         other,
@@ -115,9 +115,9 @@ def opened_snapshot(path: Path) -> Iterator[BoltFile]:
     except OSError as error:
         raise SpecError(f"{path} cannot be read.", why=error.strerror or str(error)) from None
     except Corrupt as error:
-        remedy = (
-            "To see everything that is wrong with it, run:\n"
-            f"    etcdpilot backup verify {shlex.quote(str(path))}"
+        remedy = Remedy(
+            "To see everything that is wrong with it, run:",
+            Command("backup verify {}", path, selects=False),
         )
         raise Refused(
             f"{path} is not a snapshot of etcd, or it is damaged.", why=str(error), remedy=remedy

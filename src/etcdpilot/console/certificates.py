@@ -11,11 +11,12 @@ import click
 
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.text import clean, columns, mark, marked, more_about
-from etcdpilot.model.advice import remedy_fields
+from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.certificates import name_text
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.rotation import RotationPhase
+from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
 
 # Asked before the next phase begins.
@@ -37,8 +38,10 @@ def report_text(report: CertificateReport) -> str:
     if not report.unseen and all(row.not_after is None for row in report.rows):
         return marked(
             False,
-            f"{clean(report.cluster)} has no certificates. They are created together with the cluster:\n"
-            "    etcdpilot apply",
+            Remedy(
+                f"{clean(report.cluster)} has no certificates. They are created together with the cluster:",
+                Command("apply"),
+            ),
         )
     head = ("where", "file", "purpose", "expires", "days left", "state")
     lines = [columns(head, [cells(row, report.now) for row in report.rows])]
@@ -51,7 +54,7 @@ def report_text(report: CertificateReport) -> str:
     if report.rotation is not None:
         lines.append(
             f"{mark(False)} The replacement of the authorities is not finished. It began at {report.rotation.began}.\n"
-            f"{next_phase(report.rotation.phase)}"
+            f"{shown(next_phase(report.rotation.phase))}"
         )
     if rules := sorted({finding.rule for row in report.rows for finding in row.findings}):
         lines.append(more_about(rules))
@@ -60,16 +63,16 @@ def report_text(report: CertificateReport) -> str:
     return "\n".join(lines)
 
 
-def next_phase(phase: RotationPhase) -> str:
+def next_phase(phase: RotationPhase) -> Remedy:
     match phase:
         case RotationPhase.TRUSTING:
-            return "  Once your programs have the new ca.crt:\n      etcdpilot pki rotate-ca"
+            return "  Once your programs have the new ca.crt:\n      " + Command("pki rotate-ca")
         case RotationPhase.ISSUING:
-            return "  Once your programs have new certificates:\n      etcdpilot pki rotate-ca"
+            return "  Once your programs have new certificates:\n      " + Command("pki rotate-ca")
         case RotationPhase.RESCUING:
-            return "  To finish it:\n      etcdpilot pki rescue"
+            return "  To finish it:\n      " + Command("pki rescue")
         case _:
-            return "  To finish it:\n      etcdpilot pki rotate-ca"
+            return "  To finish it:\n      " + Command("pki rotate-ca")
 
 
 def cells(row: CertificateRow, now: datetime) -> tuple[str, ...]:
@@ -97,7 +100,7 @@ def finding_lines(finding: Finding) -> Iterator[str]:
     yield from (f"    {clean(shown(part))}" for part in (finding.why, finding.remedy) if part)
 
 
-def report_document(report: CertificateReport) -> str:
+def report_document(report: CertificateReport, cluster: Selection | None = None) -> str:
     document = {
         "cluster": report.cluster,
         "due": report.is_due,
@@ -108,13 +111,15 @@ def report_document(report: CertificateReport) -> str:
         }
         if report.rotation
         else None,
-        "certificates": [row_document(row, report.now) for row in report.rows],
+        "certificates": [
+            row_document(row, report.now, cluster or selection()) for row in report.rows
+        ],
         "errors": [{"member": name, "why": why} for name, why in report.unseen],
     }
     return json.dumps(document, indent=2)
 
 
-def row_document(row: CertificateRow, now: datetime) -> dict[str, Any]:
+def row_document(row: CertificateRow, now: datetime, cluster: Selection) -> dict[str, Any]:
     facts = row.facts
     return {
         "place": row.place,
@@ -137,7 +142,7 @@ def row_document(row: CertificateRow, now: datetime) -> dict[str, Any]:
                 "severity": each.severity.value,
                 "what": each.what,
                 "why": each.why,
-                **remedy_fields(each.remedy, selection()),
+                **remedy_fields(each.remedy, cluster),
             }
             for each in row.findings
         ],

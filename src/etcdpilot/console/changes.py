@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import plans, status
+from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import (
     Format,
     Question,
@@ -20,7 +21,6 @@ from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.selecting import (
     SelectedCluster,
 )
-from etcdpilot.console.suggestions import say
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import SaveSnapshot
 

@@ -10,12 +10,14 @@ from typing import Any, NoReturn
 
 import click
 
+from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import finding_document, line
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, mark, more_about, plural, wrapped
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Remedy, rendered
 from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.selection import Selection
 
 COLOURS = {
     Severity.CRITICAL: "red",
@@ -25,10 +27,10 @@ COLOURS = {
 }
 
 
-def diagnosis_document(diagnosis: Diagnosis) -> dict[str, Any]:
+def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -> dict[str, Any]:
     return {
-        "findings": [finding_document(finding) for finding in diagnosis.findings],
-        "unchecked": list(diagnosis.unchecked),
+        "findings": [finding_document(finding, cluster) for finding in diagnosis.findings],
+        "unchecked": [rendered(each, cluster or selection()) for each in diagnosis.unchecked],
     }
 
 
@@ -36,7 +38,9 @@ def diagnosis_text(diagnosis: Diagnosis) -> str:
     parts = [headline(diagnosis)]
     parts += [finding_text(each) for each in diagnosis.findings]
     if diagnosis.unchecked:
-        parts.append("\n".join(["Not checked:", *(f"  {clean(e)}" for e in diagnosis.unchecked)]))
+        parts.append(
+            "\n".join(["Not checked:", *(f"  {clean(shown(e))}" for e in diagnosis.unchecked)])
+        )
     if diagnosis.findings:
         parts.append(more_about(tuple(dict.fromkeys(each.rule for each in diagnosis.findings))[:1]))
     return "\n\n".join(parts)

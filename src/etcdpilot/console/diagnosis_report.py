@@ -16,6 +16,7 @@ from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, size
 from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
 from etcdpilot.files.writing import write_private
+from etcdpilot.model.advice import Advice, Command, Part, Remedy
 from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding
@@ -57,7 +58,7 @@ def markdown_report(diagnosis: Diagnosis) -> str:
     rows = [HEADS, ("---",) * len(HEADS), *(cells(each, evidence) for each in evidence.members)]
     parts += ["## Members", "\n".join(f"| {' | '.join(row)} |" for row in rows)]
     if diagnosis.unchecked:
-        parts += ["## Not checked", "\n".join(f"- {each}" for each in diagnosis.unchecked)]
+        parts += ["## Not checked", "\n".join(f"- {shown(each)}" for each in diagnosis.unchecked)]
     parts.append(f"---\n\n{origin(evidence)}")
     return without_links(clean("\n\n".join(parts))) + "\n"
 
@@ -82,7 +83,7 @@ def html_report(diagnosis: Diagnosis) -> str:
         f"<table><tr>{''.join(f'<th>{head}</th>' for head in HEADS)}</tr>{rows}</table>",
     ]
     if diagnosis.unchecked:
-        listed = "".join(f"<li>{escape(clean(each))}</li>" for each in diagnosis.unchecked)
+        listed = "".join(f"<li>{marked_up(each)}</li>" for each in diagnosis.unchecked)
         parts.append(f"<h2>Not checked</h2><ul>{listed}</ul>")
     parts.append(f"<footer><p>{escape(origin(evidence))}</p></footer>")
     body = "\n".join(parts)
@@ -97,9 +98,7 @@ def html_finding(finding: Finding) -> str:
     severity = finding.severity.value
     paragraphs = [finding.what, finding.why]
     text = "".join(f"<p>{marked_up(each)}</p>" for each in paragraphs if each)
-    remedy = (
-        f"<p><b>What to do:</b> {marked_up(shown(finding.remedy))}</p>" if finding.remedy else ""
-    )
+    remedy = f"<p><b>What to do:</b> {marked_up(finding.remedy)}</p>" if finding.remedy else ""
     where = escape(clean(finding.where))
     return (
         f'<section class="{severity}"><p><span class="label">{severity.capitalize()}: {where}</span> '
@@ -107,12 +106,18 @@ def html_finding(finding: Finding) -> str:
     )
 
 
-def marked_up(text: str) -> str:
+def marked_up(advice: Advice) -> str:
     """HTML that shows commands and text in backticks as code."""
-    safe = escape(clean(text))
-    safe = re.sub(r"`([^`]+)`", r"<code>\1</code>", safe)
-    safe = re.sub(r"\n {4}([^\n]+)", r"<pre><code>\1</code></pre>", safe)
-    return re.sub(r": (etcdpilot [^<\n]+)$", r": <code>\1</code>", safe)
+
+    def html(part: Part) -> str:
+        if isinstance(part, Command):
+            return f"<code>{escape(shown(part))}</code>"
+        return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(clean(part)))
+
+    lines = ("".join(map(html, line)) for line in Remedy(advice).lines())
+    return "\n".join(
+        f"<pre>{line.strip()}</pre>" if line.startswith(" ") else line for line in lines
+    )
 
 
 def title(evidence: ClusterEvidence) -> str:

@@ -16,6 +16,7 @@ from etcdpilot.applying.asking import ask_in_own_thread
 from etcdpilot.console import documents, plans
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean, wrapped
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused
 
 if TYPE_CHECKING:
@@ -168,7 +169,7 @@ def require_named_removals(plan: Plan, named: Collection[str]) -> None:
         raise Refused(
             f"{', '.join(unnamed)} would leave the cluster, because the cluster file does not contain it any more.",
             why="The line may be missing by mistake, so this needs its own confirmation.",
-            remedy="To confirm, run:\n    etcdpilot apply "
+            remedy=Remedy("To confirm, run:", Command("apply "))
             + " ".join(f"--remove {name}" for name in unnamed),
         )
 

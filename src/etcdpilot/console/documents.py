@@ -52,7 +52,11 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
         },
         "members": [member_document(row) for row in status.members],
         "worst": finding_document(status.worst, cluster) if status.worst else None,
-    } | ({"backups": backups_document(backups)} if backups is not None and has_backups else {})
+    } | (
+        {"backups": backups_document(backups, cluster)}
+        if backups is not None and has_backups
+        else {}
+    )
 
 
 def finding_document(finding: Finding, cluster: Selection | None = None) -> dict[str, Any]:
@@ -67,7 +71,7 @@ def finding_document(finding: Finding, cluster: Selection | None = None) -> dict
     }
 
 
-def backups_document(backups: Backups) -> dict[str, Any]:
+def backups_document(backups: Backups, cluster: Selection | None = None) -> dict[str, Any]:
     """`age` and `wanted_every` in seconds; `newest` is null if no verified backup is recorded
     here."""
     newest, every = backups.newest, backups.wanted_every
@@ -81,7 +85,9 @@ def backups_document(backups: Backups) -> dict[str, Any]:
         "age": None if backups.age is None else round(backups.age.total_seconds()),
         "wanted_every": None if every is None else round(every.total_seconds()),
         "overdue": backups.overdue,
-        "missing_schedules": list(map(str, backups.missing_schedules)),
+        "missing_schedules": [
+            rendered(each.warning, cluster or selection()) for each in backups.missing_schedules
+        ],
     }
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import functools
 import os
-import shlex
 import sys
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
@@ -17,14 +16,16 @@ import click
 
 from etcdpilot.console.advice import select, selection
 from etcdpilot.console.selecting import (
-    Command,
+    Callback,
     NoClusterFile,
     SelectedCluster,
+    default_state,
     find_file,
     select_cluster,
 )
 from etcdpilot.console.suggestions import remember_external
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClientAccess
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import Selection
@@ -51,6 +52,7 @@ class ExternalCluster:
     name: str = ""  # if a cluster file gives it one
     state: Path | None = None  # the state directory that belongs to the file
     password_file: str = ""
+    described: SelectedCluster | None = None  # that file
 
     @property
     def urls(self) -> tuple[str, ...]:
@@ -106,7 +108,8 @@ class ExternalCluster:
         if sys.stdin.isatty():
             return name, click.prompt(f"Password of {name}", hide_input=True, err=True)
         raise SpecError(
-            f"The password for {name} is missing.", remedy=f"Export it:\n    export {PASSWORD}=…"
+            f"The password for {name} is missing.",
+            remedy=Remedy("Export it:", Command.shell("export ETCDPILOT_PASSWORD=…")),
         )
 
     def with_password(self) -> ExternalCluster:
@@ -157,7 +160,9 @@ def choose_cluster(
     variables, or one that has a member on this machine."""
     variables = from_variables(os.environ)
     if external.endpoints:
-        remember_external(words_to_select(None, external))
+        remember_external(
+            Command("status").line(external.selection(Selection())).partition("status ")[2]
+        )
         select(external.selection(Selection()))
         return external.completed(variables)
     if file is None:
@@ -194,6 +199,7 @@ def from_file(
             name=chosen.wanted.name,
             state=chosen.state,
             password_file=access.password_file,
+            described=chosen,
         )
         return external.completed(written)
     if external.cacert or external.cert or external.key:
@@ -218,32 +224,32 @@ def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
         )
         return ExternalCluster(access.endpoints, access.cacert, access.cert, access.key)
     if len(found) == 1:
-        missing.remedy += (
+        missing.advice += (
             f"\nThere is an etcd on this machine ({found[0].where}). To use it, run this as root, or pass --endpoints,\n"
             "--cacert, --cert and --key."
         )
     elif not found:
-        missing.remedy += "\nOr pass --endpoints, to use a cluster that something else built."
+        missing.advice += "\nOr pass --endpoints, to use a cluster that something else built."
     else:
         ways = (f"    --endpoints {endpoints_of(each)[0]}" for each in found[:MOST_SHOWN])
-        missing.remedy += "\nOr choose one of the clusters that have members on this machine:\n"
-        missing.remedy += "\n".join(ways)
+        missing.advice += "\nOr choose one of the clusters that have members on this machine:\n"
+        missing.advice += "\n".join(ways)
     raise missing
 
 
-def words_to_select(file: str | None, external: ExternalCluster) -> str:
-    """The options that select this cluster, for commands that the user can copy. The password is
-    left out."""
-    user = (external.user or "").partition(":")[0]
-    given = {
-        "-f": file,
-        "--endpoints": ",".join(external.endpoints),
-        "--cacert": external.cacert,
-        "--cert": external.cert,
-        "--key": external.key,
-        "--user": user,
-    }
-    return " ".join(f"{name} {shlex.quote(value)}" for name, value in given.items() if value)
+def from_anywhere(chosen: SelectedCluster | ExternalCluster) -> Selection:
+    """Selects this cluster in every directory and shell, for readers of alerts and mails."""
+
+    def absolute(path: str | Path | None) -> str:
+        return str(Path(path).absolute()) if path else ""
+
+    if isinstance(chosen, SelectedCluster):
+        usual = chosen.state == default_state(chosen.file, chosen.wanted.name)
+        return Selection(absolute(chosen.file), "" if usual else absolute(chosen.state))
+    if chosen.described:
+        return from_anywhere(chosen.described)
+    cacert, cert, key = map(absolute, (chosen.cacert, chosen.cert, chosen.key))
+    return replace(chosen, cacert=cacert, cert=cert, key=key).selection(Selection())
 
 
 def print_note(what: str) -> None:
@@ -277,7 +283,7 @@ async def carry_out_on(
     return await execute(chosen.file, chosen.state, change, dialog)
 
 
-def with_endpoints(command: Command) -> Command:
+def with_endpoints(command: Callback) -> Callback:
     """`--endpoints --cacert --cert --key --user`; the command gets `external`."""
 
     @click.option(

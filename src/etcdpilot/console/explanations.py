@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import click
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.text import columns, terminal_width
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes import EXPLANATIONS, PROMISES
 from etcdpilot.model.errors import SpecError
 
@@ -18,14 +20,19 @@ def find_code(typed: str) -> str:
     if name not in EXPLANATIONS:
         raise SpecError(
             f"There is no code {typed}.",
-            remedy="To list all codes:\n    etcdpilot explain",
+            remedy=Remedy("To list all codes:", Command("explain")),
         )
     return name
 
 
+def explanation_document(name: str) -> dict[str, str]:
+    found = EXPLANATIONS[name]
+    return {field: shown(getattr(found, field)) for field in found.__match_args__}
+
+
 def list_text() -> str:
     rows = [(name, each.title) for name, each in EXPLANATIONS.items()]
-    return columns(("code", "meaning"), rows) + "\n\nFor details: etcdpilot explain CODE"
+    return columns(("code", "meaning"), rows) + f"\n\nFor details: {shown(Command('explain CODE'))}"
 
 
 def explanation_text(name: str) -> str:
@@ -33,10 +40,10 @@ def explanation_text(name: str) -> str:
     kind = "Rule " if name in PROMISES else ""
     parts = [
         click.style(f"{kind}{name}: {found.title}", bold=True),
-        found.meaning,
+        shown(found.meaning),
         f"Why it matters: {found.matters}",
     ]
     if found.todo:
-        parts.append(f"What to do: {found.todo}")
+        parts.append(f"What to do: {shown(found.todo)}")
     width = min(terminal_width(), 100)
     return "\n\n".join(click.wrap_text(part, width) for part in parts)

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
 import click
 
-from etcdpilot.console.advice import selection
+from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.text import clean, indented, mark, plural, wrapped
-from etcdpilot.model.advice import Remedy, remedy_fields
+from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.health import Health
 from etcdpilot.model.maintenance import (
     EVERY_RUN,
@@ -47,7 +46,7 @@ def access_text(access: Health) -> str:
     for each in access.proofs:
         where = f" of {each.where}" if each.where else ""
         lines.append(f"{mark(each.holds)} {each.what}{where}")
-        lines += [wrapped("    ", clean(line)) for line in each.why.splitlines()]
+        lines += indented("    ", each.why)
     return "\n".join(lines)
 
 
@@ -63,7 +62,7 @@ def needs_text(record: UpkeepRecord, proposals: Sequence[Proposal]) -> str:
     for each in proposals:
         lines.append("")
         lines += [wrapped("  ", clean(step)) for step in each.steps]
-        lines.append(f"      etcdpilot apply {shlex.quote(each.file)}")
+        lines.append("      " + shown(Command("apply {}", each.file)))
     return "\n".join(lines)
 
 
@@ -82,7 +81,7 @@ def status_text(
     now: datetime,
 ) -> str:
     if record.last_run is None:
-        return "The maintenance has never run. To run it now:\n    etcdpilot upkeep run"
+        return shown(Remedy("The maintenance has never run. To run it now:", Command("upkeep run")))
     lines = []
     for task in every:
         found = record.of(task)
@@ -147,4 +146,4 @@ def record_document(
 
 def trouble_document(trouble: Trouble) -> dict[str, Any]:
     advice = remedy_fields(trouble.remedy, selection())
-    return {"key": trouble.key, "what": trouble.what, "why": trouble.why, **advice}
+    return {"key": trouble.key, "what": trouble.what, "why": shown(trouble.why), **advice}

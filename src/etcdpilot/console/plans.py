@@ -24,7 +24,7 @@ from etcdpilot.console.text import (
     terminal_width,
     wrapped,
 )
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.events import Done, Event, Failed, PlanBecameStale, Planned, Started, Waiting
 from etcdpilot.model.membership import MemberState
@@ -227,12 +227,12 @@ def built_text(wanted: ClusterSpec, state: Path) -> str:
     return "\n".join(lines)
 
 
-CLIENTS_NEED_URLS = """\
-
-Give the new client URLs to the programs that use this cluster. To print them:
-    etcdpilot env
-    etcdpilot env --for kube-apiserver    (or another program)
-etcdpilot can also update these programs: list them under `consumers` in the cluster file."""
+CLIENTS_NEED_URLS = Remedy(
+    "\nGive the new client URLs to the programs that use this cluster. To print them:",
+    Command("env"),
+    Command("env --for kube-apiserver", remark="(or another program)"),
+    "etcdpilot can also update these programs: list them under `consumers` in the cluster file.",
+)
 
 
 # Without a terminal, a step that waits prints a line after this many seconds. The second number

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import functools
 import os
-import shlex
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -18,6 +17,7 @@ from etcdpilot.console.advice import select
 from etcdpilot.files.permissions import user_name
 from etcdpilot.files.reading import folder_of
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.interfaces import with_addresses
@@ -25,7 +25,7 @@ from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder, state_root
 
 LOCAL_FOLDER = Path(".etcdpilot")
-Command = Callable[..., Any]
+Callback = Callable[..., Any]
 
 
 class NoClusterFile(SpecError):
@@ -42,7 +42,7 @@ class SelectedCluster:
     warnings: tuple[Problem, ...]
 
 
-def with_output(command: Command) -> Command:
+def with_output(command: Callback) -> Callback:
     """Accept `-o json` before and after the command. It gets the argument `output`."""
 
     @click.option(
@@ -61,7 +61,7 @@ def with_output(command: Command) -> Command:
     return wrapped
 
 
-def with_file(command: Command) -> Command:
+def with_file(command: Callback) -> Callback:
     """Accept `-f` and `--state` before and after the command. It gets the arguments `file` and
     `state`."""
 
@@ -131,8 +131,12 @@ def require_records(chosen: SelectedCluster, impossible: str) -> None:
         raise SpecError(
             impossible,
             why=f"{chosen.state} has no records of {chosen.wanted.name}.",
-            remedy="To build the cluster:\n    etcdpilot apply\n"
-            "If it exists, and was built from another directory or machine:\n    etcdpilot state import FILE",
+            remedy=Remedy(
+                "To build the cluster:",
+                Command("apply"),
+                "If it exists, and was built from another directory or machine:",
+                Command("state import FILE"),
+            ),
         )
 
 
@@ -160,8 +164,11 @@ def refuse_copy(path: Path, wanted: ClusterSpec, root: Path) -> None:
     if wanted.abilities.lives_in_its_folder and original.exists() and not original.samefile(path):
         raise SpecError(
             f"{path} is a copy. The cluster {wanted.name} belongs to {original}.",
-            remedy=f"Use that file:\n    etcdpilot -f {shlex.quote(str(original))} …\n"
-            "For another cluster, write another `name` in the copy.",
+            remedy=Remedy(
+                "Use that file:",
+                Command("-f {} …", original),
+                "For another cluster, write another `name` in the copy.",
+            ),
         )
 
 
@@ -175,21 +182,27 @@ def find_file() -> Path:
     if found:
         raise SpecError(
             f"There are {len(found)} clusters here: {', '.join(path.parent.name for path in found)}.",
-            remedy="Choose one:\n    "
-            + "\n    ".join(f"etcdpilot -f {shlex.quote(str(path))} …" for path in found),
+            remedy=Remedy("Choose one:", *(Command("-f {} …", path) for path in found)),
         )
     if closed := closed_folder(LOCAL_FOLDER):
         own = user_name(os.geteuid())
         raise NoClusterFile(
             f"{closed} cannot be read.",
             why=f"It belongs to the user {user_name(closed.stat().st_uid)}. Perhaps it was created with sudo.",
-            remedy=f"If it is yours, become its owner:\n    sudo chown -R {own} {shlex.quote(str(closed))}",
+            remedy=Remedy(
+                "If it is yours, become its owner:",
+                Command.shell("sudo chown -R {} {}", own, closed),
+            ),
         )
     raise NoClusterFile(
         "There is no cluster file here.",
         why="Looked for ./cluster.yaml and .etcdpilot/*/cluster.yaml.",
-        remedy="Create a cluster on this machine:\n    etcdpilot up\nOr write a cluster file for your hosts:\n"
-        "    etcdpilot init HOST1 HOST2 HOST3 > cluster.yaml",
+        remedy=Remedy(
+            "Create a cluster on this machine:",
+            Command("up"),
+            "Or write a cluster file for your hosts:",
+            Command("init HOST1 HOST2 HOST3 > cluster.yaml"),
+        ),
     )
 
 

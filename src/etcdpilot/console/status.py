@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from textwrap import indent
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, mark, marked, size, wrapped
 from etcdpilot.diagnosing import returned
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.health import Health
 from etcdpilot.model.learners import without_learners
@@ -39,7 +39,7 @@ def is_missing(status: Status) -> bool:
 def status_text(status: Status) -> str:
     if is_missing(status):
         return marked(
-            False, f"{clean(status.name)} does not exist. To build it:\n    etcdpilot apply"
+            False, Remedy(f"{clean(status.name)} does not exist. To build it:", Command("apply"))
         )
     rows = [member_cells(row) for row in status.members]
     head = ("member", "state", "version", "db size", "cert ends", "client URL")
@@ -50,11 +50,11 @@ def status_text(status: Status) -> str:
         for error in row.errors
     ]
     if any("NOSPACE" in alarm for alarm in status.alarms):
-        lines.append("  Writes are refused. To recover:  etcdpilot recover nospace")
+        lines.append(shown("  Writes are refused. To recover:  " + Command("recover nospace")))
     if status.backups and (status.backups.newest or status.backups.wanted_every):
         lines.append(backups_text(status.backups))
     if status.backups:
-        lines += [wrapped("! ", clean(str(each))) for each in status.backups.missing_schedules]
+        lines += [wrapped("! ", each.warning) for each in status.backups.missing_schedules]
     return "\n".join(lines)
 
 
@@ -71,7 +71,7 @@ def worst_text(status: Status) -> str:
     return wrapped("! ", f"Worst finding: {clean(found.where)}: {clean(found.what)}") + f"\n{more}"
 
 
-def suggested_commands(status: Status, wanted: ClusterSpec) -> list[str]:
+def suggested_commands(status: Status, wanted: ClusterSpec) -> list[Remedy]:
     """What to type if members of the cluster file are down or absent. Empty if none is."""
     if status.returned:
         return []  # `worst_text` says it
@@ -83,36 +83,43 @@ def suggested_commands(status: Status, wanted: ClusterSpec) -> list[str]:
     if not down:
         return joining_commands(status)
     if wanted.abilities.is_created_by_up:
-        return ["  To start what is down:  etcdpilot up"]
+        return ["  To start what is down:  " + Command("up")]
     one = len(down) == 1
     machines = f"{'machine' if one else 'machines'} of {clean(listed(tuple(down)))}"
-    lines = [f"  If the {machines} {'runs' if one else 'run'}, start etcd there:  etcdpilot apply"]
+    lines = [
+        f"  If the {machines} {'runs' if one else 'run'}, start etcd there:  " + Command("apply")
+    ]
     if not status.quorum.holds:
-        return [*lines, "  If most machines are gone for good:  etcdpilot recover quorum"]
+        return [*lines, "  If most machines are gone for good:  " + Command("recover quorum")]
     oldest = without_learners(row.version for row in status.members)
     first = UpgradeFirst.of(wanted, oldest) if oldest else None
     replacing = (
-        f"If the machine of {name} is gone for good:\n    etcdpilot member replace {name} --host HOST"
+        Remedy(
+            f"If the machine of {name} is gone for good:",
+            Command("member replace {} --host HOST", name),
+        )
         for name in down
     )
-    return [*lines, *(indent(shown(workable(each, first)), "  ") for each in replacing)]
+    return [*lines, *(Remedy(workable(each, first)).indented("  ") for each in replacing)]
 
 
-def joining_commands(status: Status) -> list[str]:
+def joining_commands(status: Status) -> list[Remedy]:
     """For members that the cluster does not have, as after a recovery without them."""
     absent = tuple(row.name for row in status.members if row.state == MemberState.ABSENT.value)
     if not absent or not status.quorum.holds:
         return []
-    return [f"  To let {clean(listed(absent))} join the cluster:  etcdpilot apply"]
+    return [f"  To let {clean(listed(absent))} join the cluster:  " + Command("apply")]
 
 
 def backups_text(backups: Backups) -> str:
     sign = "!" if backups.overdue else " "
     if backups.newest is None or backups.age is None:
-        text = f"{sign} no verified backup is recorded here; take one with: etcdpilot backup save"
-        if backups.command == "backup collect":
-            text += "\n  or copy those that the members have taken: etcdpilot backup collect"
-        return text
+        text = f"{sign} no verified backup is recorded here; take one with: " + Command(
+            "backup save"
+        )
+        if backups.on_members:
+            text += "\n  or copy those that the members have taken: " + Command("backup collect")
+        return shown(text)
     newest = backups.newest
     return f"{sign} newest verified backup: {ago(backups.age)} old, revision {newest.revision}"
 
@@ -151,13 +158,11 @@ def member_cells(row: MemberRow) -> tuple[str, ...]:
     )
 
 
-NOT_HEALTHY = "NOT healthy. To find the cause:  etcdpilot doctor"
-
-
 def health_text(health: Health) -> str:
     lines = []
     for proof in health.proofs:
-        why = f": {clean(proof.why)}" if proof.why else ""
+        why = f": {clean(shown(proof.why))}" if proof.why else ""
         lines.append(f"{mark(proof.holds)} {clean(proof.title)}{why}")
-    advice = f"{NOT_HEALTHY} --compare-data" if health.data_differs else NOT_HEALTHY
+    doctor = Command("doctor --compare-data") if health.data_differs else Command("doctor")
+    advice = shown("NOT healthy. To find the cause:  " + doctor)
     return "\n".join([*lines, "healthy, verified" if health.healthy else advice])

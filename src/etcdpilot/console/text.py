@@ -8,9 +8,9 @@ from collections.abc import Iterable, Sequence
 
 import click
 
-from etcdpilot.console.advice import selection
+from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.suggestions import completed
-from etcdpilot.model.advice import Advice, Remedy, cleaned, rendered
+from etcdpilot.model.advice import Advice, Command, Remedy, cleaned, rendered
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean as clean
 from etcdpilot.model.sentences import listed
@@ -102,7 +102,7 @@ def mark(good: bool) -> str:
     return click.style("✓", fg="green") if good else click.style("✗", fg="red")
 
 
-def marked(good: bool, text: str) -> str:
+def marked(good: bool, text: Advice) -> str:
     """`text` after its mark, on as many lines as it needs."""
     return mark(good) + wrapped("  ", text)[1:]
 
@@ -113,4 +113,4 @@ def plural(number: int, one: str, many: str = "") -> str:
 
 def more_about(codes: Sequence[str]) -> str:
     """Where codes in a message are explained."""
-    return f"More about {listed(tuple(codes))}: etcdpilot explain {codes[0]}"
+    return f"More about {listed(tuple(codes))}: {shown(Command('explain {}', codes[0]))}"

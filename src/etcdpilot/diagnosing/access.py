@@ -88,7 +88,7 @@ def denied(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             why,
             "The members run, but this client is not allowed to read their state.",
-            f"{remedy} For example: --user root",
+            remedy + " For example: --user root",
         )
 
 

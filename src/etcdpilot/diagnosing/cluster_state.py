@@ -8,6 +8,7 @@ from enum import Enum
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import MemberStatus
 from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
 from etcdpilot.model.findings import Finding, Severity
@@ -156,11 +157,6 @@ def refusal_finding(refusal: Refusal) -> Finding:
     )
 
 
-def command(evidence: ClusterEvidence, words: str) -> str:
-    """A command of etcdpilot for this cluster, to be copied."""
-    return f"etcdpilot {words} {evidence.options}".rstrip()
-
-
 def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
     """None if the cluster has learners, as far as is known."""
     members = members_of(evidence)
@@ -174,7 +170,6 @@ def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
         evidence.managed,
         tuple(name for name, _ in evidence.desired.lost) if evidence.desired else (),
         needs_directory=evidence.desired is not None and evidence.desired.needs_directory,
-        options=evidence.options,
     )
 
 
@@ -184,11 +179,11 @@ def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence)
     return [replace(each, remedy=workable(each.remedy, first)) for each in findings]
 
 
-def replacing(evidence: ClusterEvidence, name: str) -> str:
+def replacing(evidence: ClusterEvidence, name: str) -> Remedy:
     """What to do with a member whose data cannot be trusted."""
     # In an external cluster, a member that answers is not replaced.
     begin = "Replace it" if evidence.managed else "Stop its etcd, then replace it"
-    return f"{begin} with an empty member: {command(evidence, f'member replace {name}')}"
+    return f"{begin} with an empty member: " + Command("member replace {}", name)
 
 
 def size(number: float) -> str:

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
-    command,
     is_one_cluster,
     members_of,
     metrics_of,
@@ -24,6 +23,7 @@ from etcdpilot.diagnosing.thresholds import (
     QUOTA_WARNING,
 )
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command
 from etcdpilot.model.answers import Alarm, AlarmType, MemberStatus
 from etcdpilot.model.comparison import Digest, differences
 from etcdpilot.model.evidence import ClusterEvidence
@@ -53,8 +53,9 @@ def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
             "What a client reads depends on the member that it asks. etcd itself does not notice this.",
             replacing(evidence, outliers[0])
             if outliers
-            else "Save a backup of each member first, and compare them: etcdpilot backup diff. Then keep the right "
-            "member, and replace the others.",
+            else "Save a backup of each member first, and compare them: "
+            + Command("backup diff")
+            + ". Then keep the right member, and replace the others.",
         )
 
 
@@ -92,8 +93,11 @@ def corrupt(evidence: ClusterEvidence) -> Iterator[Finding]:
         names if known else CLUSTER,
         "etcd found that members hold different data, and raised the alarm CORRUPT.",
         "The cluster refuses writes until the alarm is disarmed.",
-        f"Find the member that differs with `{command(evidence, 'health')}`. Remove it, disarm the alarm with "
-        "`etcdctl alarm disarm`, then add the member again",
+        "Find the member that differs with "
+        + Command("health")
+        + ". Remove it, disarm the alarm with "
+        + Command.shell("etcdctl alarm disarm")
+        + ", then add the member again",
     )
 
 
@@ -112,7 +116,7 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
             listed(names),
             f"The cluster refuses writes, because a database was full (alarm NOSPACE). Sizes: {sizes}.",
             "A larger or emptier disk does not help. The limit is the quota of the database, `quota-backend-bytes`.",
-            f"Make room in the database, and allow writes again: {command(evidence, 'recover nospace')}",
+            "Make room in the database, and allow writes again: " + Command("recover nospace"),
         )
     unknown = [as_hex(each.member_id) for each in alarms if is_unknown(each, evidence)]
     if unknown:
@@ -122,7 +126,7 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             f"The cluster refuses writes because of an alarm NOSPACE of {listed(tuple(unknown))}, which is not a member.",
             "The alarm came with a backup that was taken while the database was full.",
-            f"Free space and disarm it: {command(evidence, 'recover nospace')}",
+            "Free space and disarm it: " + Command("recover nospace"),
         )
 
 
@@ -194,7 +198,7 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
         f"The database file takes {share:.0%} of its quota: "
         f"{size_and_quota(name, status, evidence)}. {size(free)} of the file are unused.",
         "When one member reaches its quota, the whole cluster refuses writes.",
-        f"Return the free space: {command(evidence, 'defrag')}"
+        "Return the free space: " + Command("defrag")
         if mostly_free
         else "Delete keys that are not needed, let etcd compact its history (`auto-compaction-retention`), or raise "
         "`quota-backend-bytes`.",
@@ -223,7 +227,7 @@ def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
         listed(tuple(worth)),
         f"Much of the database is free space: {sizes}.",
         "It counts towards the quota, and makes backups and restarts slower.",
-        f"Return it to the disks, one member at a time: {command(evidence, 'defrag')}",
+        "Return it to the disks, one member at a time: " + Command("defrag"),
     )
 
 

@@ -9,13 +9,13 @@ from datetime import timedelta
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     Standing,
-    command,
     quorum_of,
     refusal_finding,
     standing,
 )
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.membership import obstacle
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import listed
@@ -33,7 +33,7 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             "The cluster does not exist.",
             "There is a cluster file, but its cluster was not created yet, or it was destroyed.",
-            "Create it: etcdpilot apply",
+            "Create it: " + Command("apply"),
         )
 
 
@@ -43,9 +43,9 @@ def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
             "TOOL-001",
             Severity.CRITICAL,
             CLUSTER,
-            f"`etcdpilot {verb}` is not finished.",
+            f"{mention(verb)} is not finished.",
             "It has stopped the old cluster, and has not seen the new one start yet.",
-            f"Unless it still runs, continue it:\n    etcdpilot {verb}",
+            Remedy("Unless it still runs, continue it:", Command("{}", verb.split())),
         )
 
 
@@ -57,10 +57,11 @@ def lost_data(evidence: ClusterEvidence) -> Iterator[Finding]:
             name,
             f"The member is down, and its data is {what}.",
             "If it started like this, it could help elect a leader that lacks confirmed writes, and they would be lost.",
-            f"Do not start it. Replace it; it copies the data from the others: etcdpilot member replace {name}"
+            "Do not start it. Replace it; it copies the data from the others: "
+            + Command("member replace {}", name)
             if quorum_of(evidence).holds
-            else "Do not start it. Start the other members first, and replace it when they work. If they cannot be started: "
-            "etcdpilot recover quorum",
+            else "Do not start it. Start the other members first, and replace it when they work. If they cannot be "
+            "started: " + Command("recover quorum"),
         )
 
 
@@ -97,8 +98,10 @@ def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
         f"A change was interrupted at this step: {interrupted}."
         if interrupted
         else "The cluster differs from its cluster file.",
-        f"`etcdpilot apply` would begin with this step: {steps[0].title}.",
-        "Finish it: etcdpilot apply" if interrupted else "See all differences: etcdpilot plan",
+        f"{mention('apply')} would begin with this step: {steps[0].title}.",
+        "Finish it: " + Command("apply")
+        if interrupted
+        else "See all differences: " + Command("plan"),
     )
 
 
@@ -137,7 +140,7 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
     if found is None:
         return
     purpose = "Take one now"
-    if found.command == "backup collect":
+    if found.on_members:
         purpose = "Fetch and verify the backups that the members took"
     if found.overdue and found.age is None:
         yield Finding(
@@ -146,7 +149,7 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             "There is no verified backup yet.",
             "If the data is lost now, it cannot be restored.",
-            f"Take one now: {command(evidence, 'backup save')}",
+            "Take one now: " + Command("backup save"),
         )
     elif found.overdue and found.age is not None:
         hours = in_words(found.age)
@@ -157,10 +160,11 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             f"The newest verified backup is {hours} old. The cluster file asks for one every {every}.",
             "What was written after it cannot be restored.",
-            f"{purpose}: {command(evidence, found.command)}",
+            f"{purpose}: "
+            + (Command("backup collect") if found.on_members else Command("backup save")),
         )
     for missing in found.missing_schedules:
-        remedy = f"Install it: {missing.command}"
+        remedy = "Install it: " + missing.command
         yield Finding("BAK-003", Severity.WARNING, CLUSTER, missing.what, "", remedy)
 
 

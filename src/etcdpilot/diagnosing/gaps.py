@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+from etcdpilot.model.advice import Advice
+from etcdpilot.model.comparison import TOO_LARGE
 from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.sentences import listed
 
 
-def gaps(evidence: ClusterEvidence) -> Iterator[str]:
+def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     answering = [member for member in evidence.members if member.answers]
     if isinstance(evidence.entries, Unknown) and answering:
         yield f"the member list: {evidence.entries.why}"
@@ -27,13 +29,15 @@ def gaps(evidence: ClusterEvidence) -> Iterator[str]:
         yield from missing("whether all members hold the same data", answering, "hash")
 
 
-def missing(what: str, members: list[MemberEvidence], field: str) -> Iterator[str]:
+def missing(what: str, members: list[MemberEvidence], field: str) -> Iterator[Advice]:
     """One line for each reason."""
-    reasons: dict[str, list[str]] = defaultdict(list)
+    reasons: dict[Advice, list[str]] = defaultdict(list)
     for member in members:
         found = getattr(member, field)
         if isinstance(found, Unknown):
-            reasons[found.why].append(member.name)
+            reasons[f"{found.why}; " + found.remedy if found == TOO_LARGE else found.why].append(
+                member.name
+            )
     for why, names in reasons.items():
         where = "" if len(names) == len(members) else f" of {listed(tuple(names))}"
-        yield f"{what}{where}: {why}"
+        yield f"{what}{where}: " + why

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, size, statuses_of
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
+from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd_options import env_name, nearest, option
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
@@ -109,7 +110,7 @@ def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
                 host.name,
                 f"systemd has restarted etcd {service.restarts} times.{because}",
                 "It ends by itself again and again.",
-                host.todo or "Look at its log: journalctl -u etcd",
+                host.todo or ("Look at its log: " + Command.shell("journalctl -u etcd")),
             )
 
 
@@ -122,7 +123,7 @@ def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 "The service of etcd runs, but is not enabled.",
                 "After a restart of the machine the member stays down.",
-                "Enable it: etcdpilot apply",
+                "Enable it: " + Command("apply"),
             )
 
 
@@ -135,7 +136,8 @@ def failed_backup(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 "The last backup that the member took on its host failed.",
                 "This host has only older backups.",
-                f"On the host, this shows the reason: journalctl -u {host.failed_backup}",
+                "On the host, this shows the reason: "
+                + Command.shell("journalctl -u {}", host.failed_backup),
             )
 
 
@@ -172,7 +174,7 @@ def changed_program(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 f"The program of etcd could not be recognised: {host.binary.why}.",
                 "It may not start, or not be the release that was installed.",
-                "Install it again: etcdpilot apply",
+                "Install it again: " + Command("apply"),
             )
 
 

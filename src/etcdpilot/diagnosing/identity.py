@@ -10,7 +10,6 @@ from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     NOT_FOR_US,
     Standing,
-    command,
     is_one_cluster,
     members_of,
     quorum_of,
@@ -19,6 +18,7 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.membership import reason, why_down
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -139,14 +139,17 @@ def no_quorum(evidence: ClusterEvidence) -> Iterator[Finding]:
         f"The cluster has no quorum: {quorum.answering} of {quorum.voters} voters work together, {quorum.needed} "
         "are needed.",
         f"{down}etcd accepts no writes and no ordinary reads.",
-        f"Start the members that are down.{keep} If most machines are gone for good: {recovering(evidence)}",
+        f"Start the members that are down.{keep} If most machines are gone for good: "
+        + recovering(evidence),
     )
 
 
-def recovering(evidence: ClusterEvidence) -> str:
+def recovering(evidence: ClusterEvidence) -> Remedy | Command:
     if evidence.managed:
-        return "etcdpilot recover quorum"
-    return f"save a backup of what is left, and restore a new cluster from it: {command(evidence, 'backup save')}"
+        return Command("recover quorum")
+    return "save a backup of what is left, and restore a new cluster from it: " + Command(
+        "backup save"
+    )
 
 
 RULES = (nobody_answers, several_clusters, two_with_one_identity, no_quorum)

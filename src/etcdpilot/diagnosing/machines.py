@@ -10,6 +10,7 @@ from etcdpilot.diagnosing.thresholds import (
     DISK_RESERVE,
     SLOW_ROUND_TRIP,
 )
+from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.hardware import RECOMMENDED, Load, shortcomings
 from etcdpilot.model.host_checks import HostCheck, Link, percentile
@@ -95,7 +96,8 @@ def wrong_clock(host: HostCheck, hosts: tuple[HostCheck, ...]) -> Iterator[Findi
             host.name,
             f"Its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the others.",
             "Certificates that are valid elsewhere can be refused there, and leases end at the wrong time.",
-            "Start time synchronisation on its host: systemctl enable --now chrony",
+            "Start time synchronisation on its host: "
+            + Command.shell("systemctl enable --now chrony"),
         )
 
 

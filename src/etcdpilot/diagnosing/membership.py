@@ -11,7 +11,6 @@ from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     NOT_FOR_US,
     Standing,
-    command,
     is_foreign,
     is_one_cluster,
     is_somebody_else,
@@ -25,12 +24,12 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.unreachable import HANGING, OTHER_PROGRAM, SILENT
+from etcdpilot.model.unreachable import HANGING, OTHER_PROGRAM, SILENT, WITHOUT_CERTIFICATE
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans import Refusal
@@ -85,7 +84,7 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
     refusal = obstacle(member.name, evidence)
     if refusal is not None:
         return f". {refusal.what}".removesuffix("."), refusal.remedy
-    if isinstance(member.status, Unknown) and "its own certificate" in member.status.why:
+    if isinstance(member.status, Unknown) and member.status.why == WITHOUT_CERTIFICATE:
         for found in evidence.findings:
             if found.rule == "TLS-009" and found.where == member.name:
                 return f": {found.what.removesuffix('.')}", found.remedy
@@ -93,17 +92,17 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
     if host is not None and host.cause:
         return f": {host.cause}", host.todo
     if host is not None and isinstance(host.observed, Unknown):
-        replace = command(evidence, f"member replace {member.name} --host HOST")
+        replace = Command("member replace {} --host HOST", member.name)
         return (
             f", and its host cannot be looked at: {host.observed.why.removesuffix('.')}",
-            f"Start the machine. If it is gone for good: {replace}",
+            "Start the machine. If it is gone for good: " + replace,
         )
-    start = f"Start it, or see why it does not start: {command(evidence, 'apply')}"
+    start: Advice = "Start it, or see why it does not start: " + Command("apply")
     if not runs(member, evidence):
         return ": etcd does not run on its host", start
     if not evidence.managed:
-        replace = command(evidence, f"member replace {member.name}")
-        start = f"Look at its log, and start it. If its machine is gone for good: {replace}"
+        replace = Command("member replace {}", member.name)
+        start = "Look at its log, and start it. If its machine is gone for good: " + replace
     elif member.accepts:
         start = "Look at its host: is the disk or the processor busy? Then restart the service."
     return f": {member.url} {reason(member, evidence)}", start
@@ -187,9 +186,9 @@ def never_started(evidence: ClusterEvidence) -> Iterator[Finding]:
         if standing(member, evidence) is not Standing.NEVER_STARTED or member.entry is None:
             continue
         urls = ", ".join(member.entry.peer_urls)
-        remove = f"member remove {member.name}"
+        remove = Command("member remove {}", member.name)
         if evidence.managed and member.name == as_hex(member.entry.id):
-            remove = f"ctl -- {remove}"  # the cluster file does not have it
+            remove = Command("ctl -- member remove {}", member.name)  # not in the cluster file
         costs = (
             f"It counts as a voter: {quorum.needed} of {quorum.voters} members must work, and it does not. "
             if member.is_voter
@@ -201,7 +200,7 @@ def never_started(evidence: ClusterEvidence) -> Iterator[Finding]:
             member.name,
             f"A member with the peer URL {urls} was added to the cluster and has never started.",
             f"{costs}Until it starts or is removed, no other member can join.",
-            f"Start it if its address is right. Otherwise remove it: {command(evidence, remove)}",
+            "Start it if its address is right. Otherwise remove it: " + remove,
         )
 
 
@@ -212,7 +211,7 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
         if member.entry is None or not member.entry.is_learner or not member.entry.client_urls:
             continue
         blocks = "While it is a learner, no other member can join."
-        remove = command(evidence, f"member remove {member.name}")
+        remove = Command("member remove {}", member.name)
         if not isinstance(member.status, Known):
             if standing(member, evidence) is Standing.DOWN:
                 yield Finding(
@@ -221,7 +220,7 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
                     member.name,
                     f"The new member is a learner, and {member.url} {reason(member, evidence)}.",
                     blocks,
-                    f"Start it, or remove it: {remove}",
+                    "Start it, or remove it: " + remove,
                 )
             continue
         behind = foremost - member.status.value.raft_applied_index
@@ -236,9 +235,9 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"The member has been a learner for at least {minutes} minutes"
             + (f", and is {behind} log entries behind." if lags else "."),
             f"{blocks} It does not vote yet, so it does not help if another member fails.",
-            f"Check its disk and its network, or remove it: {remove}"
+            "Check its disk and its network, or remove it: " + remove
             if lags
-            else f"It has caught up. Promote it: {command(evidence, 'member promote')}",
+            else "It has caught up. Promote it: " + Command("member promote"),
         )
 
 
@@ -293,7 +292,7 @@ def few_voters(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             "The cluster has one voting member, so any failure stops it.",
             "With three members, one may fail.",
-            f"Add two members: {command(evidence, 'member add NAME HOST')}",
+            "Add two members: " + Command("member add NAME HOST"),
         )
     elif quorum.voters and quorum.voters % 2 == 0:
         tolerance = quorum.voters - quorum.needed
@@ -304,8 +303,11 @@ def few_voters(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"The cluster has {quorum.voters} voting members, an even number.",
             f"{quorum.needed} of them must work, so {tolerance or 'none'} may fail. A cluster with "
             f"{quorum.voters - 1} tolerates the same number of failures.",
-            f"Add a member, or remove one:\n    {command(evidence, 'member add NAME HOST')}\n"
-            f"    {command(evidence, 'member remove NAME')}",
+            Remedy(
+                "Add a member, or remove one:",
+                Command("member add NAME HOST"),
+                Command("member remove NAME"),
+            ),
         )
 
 

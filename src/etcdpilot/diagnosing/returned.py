@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.member_refs import MemberRole, role_of
@@ -34,23 +35,23 @@ def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
     )
 
 
-def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> str:
+def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> Remedy:
     """A voter of this cluster whose host has gone back to the old data has lost its own."""
     if any(role_of(name) is MemberRole.EARLIER for name in names):
-        return (
-            "The cluster file has given members other hosts, and `apply` does not touch the old ones. Free each:\n"
-            "    etcdpilot destroy --host HOST"
+        return Remedy(
+            "The cluster file has given members other hosts, and `apply` does not touch the old ones. Free each:",
+            Command("destroy --host HOST"),
         )
     voters = [each.name for each in members_of(evidence) if each.is_voter and each.name in names]
     if not voters:
-        return "Stop the old members and rename their data:\n    etcdpilot apply"
+        return Remedy("Stop the old members and rename their data:", Command("apply"))
     if not quorum_of(evidence).holds:
-        return (
-            "Too few members have the data of this cluster. Continue with what is left:\n"
-            "    etcdpilot recover quorum"
+        return Remedy(
+            "Too few members have the data of this cluster. Continue with what is left:",
+            Command("recover quorum"),
         )
-    commands = "".join(f"\n    etcdpilot member replace {name}" for name in voters)
-    return f"Stop the old members, rename their data, and let new members join:{commands}"
+    commands = (Command("member replace {}", name) for name in voters)
+    return Remedy("Stop the old members, rename their data, and let new members join:", *commands)
 
 
 RULES = (returned_members,)

@@ -7,7 +7,6 @@ from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
-    command,
     metrics_of,
     milliseconds,
     statuses_of,
@@ -27,6 +26,7 @@ from etcdpilot.diagnosing.thresholds import (
     SLOWER_THAN_BEST,
 )
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command
 from etcdpilot.model.evidence import ClusterEvidence, Histogram, MemberMetrics
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -90,7 +90,7 @@ def slow_leader(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"The leader has a much slower disk than {best}: 1 of 100 writes to its log takes longer than "
             f"{milliseconds(syncs[leader])}, and on {best} at most {milliseconds(measured[best].at_most(ONE_IN_A_HUNDRED))}.",
             "The leader's disk decides how fast the cluster writes.",
-            f"Let {best} lead: {command(evidence, f'member move-leader {best}')}",
+            f"Let {best} lead: " + Command("member move-leader {}", best),
         )
 
 
@@ -195,7 +195,8 @@ def different_clocks(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 f"Its clock is {abs(ahead - middle):.0f} s {'ahead of' if ahead > middle else 'behind'} the others.",
                 "New certificates are refused on a machine whose clock is behind, and leases end at the wrong time.",
-                "Start time synchronisation on its host: systemctl enable --now chrony",
+                "Start time synchronisation on its host: "
+                + Command.shell("systemctl enable --now chrony"),
             )
 
 

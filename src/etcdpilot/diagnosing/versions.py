@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
-    command,
     members_of,
     metrics_of,
     statuses_of,
     upgrade_first,
 )
 from etcdpilot.diagnosing.thresholds import UNFINISHED_UPGRADE
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.releases import ENDED, KNOWN_BAD, OLDEST_LINE, RECOMMENDED, flaws_of
@@ -49,14 +49,14 @@ def flaws(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
-def upgrading(version: Version, evidence: ClusterEvidence) -> str:
+def upgrading(version: Version, evidence: ClusterEvidence) -> Advice:
     to = RECOMMENDED.get(version.line)
     if to is None:
         return ""
     if evidence.managed:
         needed = evidence.desired is not None and evidence.desired.needs_directory
-        words = f"upgrade {to} --etcd-dir DIR" if needed else f"upgrade {to}"
-        return f"Upgrade without an interruption: {command(evidence, words)}"
+        upgrade = Command("upgrade {}", to).plus("--etcd-dir DIR" if needed else "")
+        return "Upgrade without an interruption: " + upgrade
     return f"Upgrade to {to} or newer, one member at a time."
 
 

@@ -13,7 +13,7 @@ from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem
 from etcdpilot.etcd.tls_context import client_context
-from etcdpilot.model.unreachable import HANGING, OTHER_PROGRAM
+from etcdpilot.model.unreachable import HANGING, OTHER_PROGRAM, WITHOUT_CERTIFICATE
 
 # OpenSSL's X509_V_ERR_ numbers, and its names of errors.
 NOT_YET_VALID, EXPIRED, NAME_MISMATCH, ADDRESS_MISMATCH = 9, 10, 62, 64
@@ -77,7 +77,7 @@ async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str
 def _failed_handshake(endpoint: Endpoint, error: ssl.SSLError) -> Failure:
     name = error.reason or ""
     if name == "TLSV1_ALERT_INTERNAL_ERROR":  # what Go answers if it finds no certificate
-        return not_sent(endpoint, "it cannot read its own certificate or key", TlsProblem.OTHER)
+        return not_sent(endpoint, WITHOUT_CERTIFICATE, TlsProblem.OTHER)
     if "_ALERT_" in name:
         return not_sent(
             endpoint,

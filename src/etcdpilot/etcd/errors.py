@@ -10,7 +10,7 @@ import re
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.errors import ClusterFailed
 
 # "failed to connect to all addresses; last error: UNKNOWN: ipv4:10.0.1.10:2379: Failed to connect
@@ -35,7 +35,7 @@ class TlsProblem(Enum):
     )
     WRONG_AUTHORITY = "The server's certificate was not signed by the CA that was given: give the CA of this cluster."
     NO_TLS = "That port does not speak TLS: use http://, or another port."
-    OTHER = "Check both certificates and the CA: etcdpilot pki check FILES"
+    OTHER = "Check both certificates and the CA: " + Command("pki check FILES")
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,6 +25,7 @@ from etcdpilot.etcd.errors import (
     Unsupported,
 )
 from etcdpilot.etcd.permissions import explain_refusal
+from etcdpilot.model.advice import Command, Remedy
 
 
 class FailureMeaning(Enum):
@@ -155,7 +156,7 @@ def _unavailable(call: str, failures: tuple[Failure, ...]) -> Unavailable:
         if len(latest) > 1
         else f"{latest[-1].endpoint} did not accept the request.",
         *latest,
-        remedy="To find the cause:\n    etcdpilot doctor",
+        remedy=Remedy("To find the cause:", Command("doctor")),
     )
 
 

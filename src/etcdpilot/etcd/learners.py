@@ -11,6 +11,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError, Unsupported
 from etcdpilot.etcd.joined_members import LIMIT_SECONDS, endpoints_of
 from etcdpilot.etcd.methods import MEMBER_ADD, MEMBER_LIST_LOCAL, MEMBER_REMOVE, STATUS
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.learners import ADDS_A_VOTER, without_learners
 
 UPGRADE = "Upgrade all members to etcd 3.4 or newer, then add the member."
@@ -78,6 +79,8 @@ def added_as_voter(member_id: int) -> EtcdError:
         MEMBER_ADD.name,
         f"etcd added the new member ({member_id:x}) as a voter, not as a learner.",
         why="It counts for the quorum although it does not run. etcd before 3.4 has no learners.",
-        remedy="Start the new member. Or remove it, if the cluster still has a quorum. To find out:\n"
-        "    etcdpilot status",
+        remedy=Remedy(
+            "Start the new member. Or remove it, if the cluster still has a quorum. To find out:",
+            Command("status"),
+        ),
     )

@@ -11,7 +11,6 @@ import errno
 import grp
 import os
 import pwd
-import shlex
 import stat
 import sys
 from collections.abc import Iterator
@@ -20,7 +19,7 @@ from functools import cache
 from pathlib import Path, PurePath
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 
 # Directories, separated by colons, whose permissions are not checked.
@@ -56,8 +55,12 @@ def require_trusted(path: Path, what: str, *, there: bool = False) -> None:
             f"{what} {path} is not used, because other users can change it.",
             why=f"{found.why} Such a file could make etcdpilot run programs with your permissions, or trust "
             "certificates of others.",
-            remedy=f"{found.remedy}\nIf you are the only user of this machine, for example in a container, accept this path:\n"
-            f"    export {SAFE}={shlex.quote(found.place)}",
+            remedy=Remedy(
+                found.remedy,
+                "If you are the only user of this machine, for example in a container, accept this "
+                "path:",
+                Command.shell("export {}={}", SAFE, found.place),
+            ),
         )
 
 
@@ -71,7 +74,7 @@ def require_private(path: Path, what: str) -> None:
     if path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
         raise SpecError(
             f"Other users can read {what} in {path}.",
-            remedy=f"Run:\n    chmod 600 {shlex.quote(str(path))}",
+            remedy=Remedy("Run:", Command.shell("chmod 600 {}", path)),
         )
 
 
@@ -271,9 +274,12 @@ def known_users(numbers: frozenset[int]) -> Iterator[pwd.struct_passwd]:
 
 def owned_by_another(place: str, status: os.stat_result, is_last: bool) -> Weakness:
     owner, own = user_name(status.st_uid), user_name(os.geteuid())
-    remedy = "Use a directory of your own."
+    remedy: Advice = "Use a directory of your own."
     if is_last:
-        remedy = f"If you trust its contents, become its owner:\n    {as_root()}chown {own} {shlex.quote(place)}"
+        remedy = Remedy(
+            "If you trust its contents, become its owner:",
+            Command.shell("{} chown {} {}", as_root(), own, place),
+        )
     elif os.geteuid() == 0:
         remedy = f"Use a directory that belongs to root. If the user {owner} manages this cluster, run this as {owner}."
     return Weakness(
@@ -286,14 +292,16 @@ def writable_by_others(
 ) -> Weakness:
     if sticky:
         return Weakness(place, why, "Use a directory of your own.")
-    root = "" if status.st_uid == os.geteuid() else as_root()
+    root = [] if status.st_uid == os.geteuid() else as_root()
     return Weakness(
-        place, why, f"Remove that permission:\n    {root}chmod {mode} {shlex.quote(place)}"
+        place,
+        why,
+        Remedy("Remove that permission:", Command.shell("{} chmod {} {}", root, mode, place)),
     )
 
 
-def as_root() -> str:
-    return "" if os.geteuid() == 0 else "sudo "
+def as_root() -> list[str]:
+    return [] if os.geteuid() == 0 else ["sudo"]
 
 
 def user_name(number: int) -> str:

@@ -6,6 +6,7 @@ import os
 from pathlib import Path
 
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 LARGEST = 4 * 1024 * 1024
@@ -30,8 +31,11 @@ def read_text(path: Path) -> str:
         raise SpecError(
             f"{path} cannot be read.",
             why=f"{error.strerror}.",
-            remedy="Pass the path of your cluster file with -f, or create one:\n    etcdpilot up\n"
-            "    etcdpilot init HOST1 HOST2 HOST3 > cluster.yaml",
+            remedy=Remedy(
+                "Pass the path of your cluster file with -f, or create one:",
+                Command("up"),
+                Command("init HOST1 HOST2 HOST3 > cluster.yaml"),
+            ),
         ) from error
     except UnicodeDecodeError as error:
         raise SpecError(

@@ -23,6 +23,7 @@ from etcdpilot.model.sentences import clean
 
 INDENT = "    "
 PLACEHOLDER = re.compile(r"[A-Z][A-Z0-9:-]+(\.crt)?…?|…")
+INTRODUCTION = re.compile(r" *(\d\. )?|.*: +")  # what a command without backticks follows
 UNSELECTED = Selection()
 
 
@@ -187,6 +188,9 @@ class Remedy:
             tuple(each if isinstance(each, str) else instead(each) for each in self.parts)
         )
 
+    def indented(self, start: str) -> Remedy:
+        return Remedy(*((start, *line) for line in self.lines()))
+
     def lines(self) -> list[tuple[Part, ...]]:
         lines: list[list[Part]] = [[]]
         for part in self.parts:
@@ -205,7 +209,7 @@ class Remedy:
         return bool(self.parts)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Remedy | str) and self.parts == Remedy(other).parts
+        return self.parts == other.parts if isinstance(other, Remedy) else str(self) == other
 
     def __hash__(self) -> int:
         return hash(str(self))
@@ -237,7 +241,7 @@ def set_apart(line: tuple[Part, ...]) -> Command | None:
     """The command that ends this line, if it is alone there or follows a colon. It needs no
     backticks."""
     match line:
-        case (*_, str(before), Command() as last) if before.rstrip()[-1:] in ("", ":"):
+        case (*_, str(before), Command() as last) if INTRODUCTION.fullmatch(before):
             return last
         case (Command() as alone,):
             return alone

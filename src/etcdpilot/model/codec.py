@@ -14,8 +14,9 @@ from enum import Enum
 from functools import cache
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
-from etcdpilot.model.advice import Part, Remedy
+from etcdpilot.model.advice import UNSELECTED, Part, Remedy, rendered
 from etcdpilot.model.member_refs import MemberRef, read_member
+from etcdpilot.model.selection import Selection
 
 PLAIN = (str, int, float, bool)
 TAG = "is"
@@ -35,8 +36,9 @@ FORMER_NAMES = {
 }
 
 
-def encode(value: object) -> Any:
-    """TypeError for types that plans do not contain, such as bytes."""
+def encode(value: object, shown_for: Selection | None = None) -> Any:
+    """TypeError for types that plans do not contain, such as bytes. `shown_for`: advice becomes
+    text for that cluster, because the document is output and is not read again."""
     if value is None or type(value) in (*PLAIN, MemberRef):
         return value
     if isinstance(value, Enum):
@@ -46,14 +48,14 @@ def encode(value: object) -> Any:
     if isinstance(value, timedelta):
         return value.total_seconds()
     if isinstance(value, tuple):
-        return [encode(each) for each in value]
+        return [encode(each, shown_for) for each in value]
+    if isinstance(value, Remedy) and (shown_for or not value.commands):
+        return rendered(value, shown_for or UNSELECTED)
     if isinstance(value, Remedy):
-        return (
-            {TAG: Remedy.__name__, "parts": encode(value.parts)} if value.commands else str(value)
-        )
+        return {TAG: Remedy.__name__, "parts": encode(value.parts)}
     if is_dataclass(value) and not isinstance(value, type):
         return {TAG: type(value).__name__} | {
-            each.name: encode(getattr(value, each.name)) for each in fields(value)
+            each.name: encode(getattr(value, each.name), shown_for) for each in fields(value)
         }
     raise TypeError(f"{type(value).__name__} cannot be part of a plan")
 

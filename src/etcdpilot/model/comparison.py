@@ -7,7 +7,9 @@ from collections.abc import Iterator, Mapping
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command
 from etcdpilot.model.answers import HashOfKeys, MemberStatus
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.sentences import listed
 
 # While etcd computes its hash of keys, that member commits nothing (hashByRev in
@@ -19,6 +21,9 @@ LARGEST_TO_HASH = 32 * 2**20
 def is_quick_to_hash(status: MemberStatus) -> bool:
     """etcd before 3.4 does not report how much of its database is in use."""
     return (status.db_size_in_use or status.db_size) <= LARGEST_TO_HASH
+
+
+TOO_LARGE = Unknown("the database is large", "run " + Command("doctor --compare-data"))
 
 
 class Effort(Enum):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.membership import Quorum
@@ -15,7 +16,7 @@ class Diagnosis:
     evidence: ClusterEvidence
     quorum: Quorum
     findings: tuple[Finding, ...]
-    unchecked: tuple[str, ...] = ()
+    unchecked: tuple[Advice, ...] = ()
 
     @property
     def is_bad(self) -> bool:

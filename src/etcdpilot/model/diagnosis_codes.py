@@ -6,6 +6,7 @@ TOOL: the cluster file. CONS: programs that use the cluster. AUTH: access.
 
 from __future__ import annotations
 
+from etcdpilot.model.advice import Command, mention
 from etcdpilot.model.explanation import Explanation
 
 DIAGNOSES: dict[str, Explanation] = {
@@ -29,37 +30,47 @@ DIAGNOSES: dict[str, Explanation] = {
         "The cluster has no quorum",
         "Only a minority of the voting members works. etcd needs a majority: 2 of 3, or 3 of 5.",
         "etcd accepts no writes, and no reads that have to be up to date.",
-        "Start the members that are down. Do not restart the others. Without a majority, a restarted member cannot be "
-        "backed up. If most machines are gone for good, use `etcdpilot recover quorum`.",
+        "Start the members that are down. Do not restart the others. Without a majority, a restarted member "
+        "cannot be backed up. If most machines are gone for good, use "
+        + Command("recover quorum")
+        + ".",
     ),
     "CLU-004": Explanation(
         "A member is down",
         "A member of the cluster does not answer, and no other member has a connection to it.",
         "The cluster survives fewer failures. With three members, one more failure stops all writes.",
-        "Start it with `etcdpilot apply`, which also names the cause if it does not start. If its machine is gone for "
-        "good: `etcdpilot member replace NAME --host HOST`.",
+        "Start it with "
+        + Command("apply")
+        + ", which also names the cause if it does not start. If its machine is gone for good: "
+        + Command("member replace NAME --host HOST")
+        + ".",
     ),
     "CLU-005": Explanation(
         "The number of voting members is not a good one",
         "The cluster has a single voting member, or an even number of them.",
         "A single member survives no failure. Four members survive one failure, like three, but have one more machine "
         "that can fail.",
-        "Use three or five members: `etcdpilot member add NAME HOST`.",
+        "Use three or five members: " + Command("member add NAME HOST") + ".",
     ),
     "CLU-006": Explanation(
         "A member was added but has never started",
         "The member list has an entry without a name. Such an entry remains when the new etcd could not start, or when "
         "its peer URL was mistyped.",
         "No other member can join. If the entry counts as a voter, the cluster survives fewer failures.",
-        "Start it if its address is right. Otherwise remove it with `etcdpilot member remove ID`.",
+        "Start it if its address is right. Otherwise remove it with "
+        + Command("member remove ID")
+        + ".",
     ),
     "CLU-007": Explanation(
         "A member remains a learner",
         "A new member copies the data as a learner, and gets a vote afterwards. This one was not promoted, does not "
         "answer, or does not catch up.",
         "etcd accepts one learner at a time, so no other member can join. A learner has no vote.",
-        "If it has caught up, promote it with `etcdpilot member promote`. Otherwise look at its log, or remove it with "
-        "`etcdpilot member remove NAME`.",
+        "If it has caught up, promote it with "
+        + Command("member promote")
+        + ". Otherwise look at its log, or remove it with "
+        + Command("member remove NAME")
+        + ".",
     ),
     "CLU-009": Explanation(
         "A removed member still runs",
@@ -77,8 +88,9 @@ DIAGNOSES: dict[str, Explanation] = {
         "Two members cannot reach each other",
         "Both members run and pass their health checks, but cannot connect to each other.",
         "In a cluster of three members, the cluster stops if the third one fails.",
-        "Check the firewall between the two hosts (port 2380), their peer certificates with `etcdpilot pki status`, and "
-        "the peer URLs in the member list.",
+        "Check the firewall between the two hosts (port 2380), their peer certificates with "
+        + Command("pki status")
+        + ", and the peer URLs in the member list.",
     ),
     "CLU-012": Explanation(
         "The leader changes often",
@@ -90,7 +102,9 @@ DIAGNOSES: dict[str, Explanation] = {
         "The leader has the slowest disk",
         "Another member writes its log several times faster than the leader.",
         "Every write waits for the leader's disk. etcd does not move the leadership to a faster member by itself.",
-        "Move it by hand: `etcdpilot member move-leader NAME`. Then find out why the disk is slow.",
+        "Move it by hand: "
+        + Command("member move-leader NAME")
+        + ". Then find out why the disk is slow.",
     ),
     "CLU-014": Explanation(
         "A member runs with --force-new-cluster",
@@ -147,8 +161,9 @@ DIAGNOSES: dict[str, Explanation] = {
         "One of the endpoints that were given does not answer, and no member of the cluster advertises it.",
         "Clients that try it first have to wait. Once all other endpoints in a client's list are gone, the client does "
         "not find the cluster any more.",
-        "Correct the list of endpoints, in your command or cluster file and in your clients. `etcdpilot env` prints "
-        "the endpoints of the present members.",
+        "Correct the list of endpoints, in your command or cluster file and in your clients. "
+        + Command("env")
+        + " prints the endpoints of the present members.",
     ),
     "CLU-024": Explanation(
         "A member advertises localhost",
@@ -160,8 +175,9 @@ DIAGNOSES: dict[str, Explanation] = {
         "The host of a former member is back",
         "A member was removed or replaced while its host was off, so etcd is still installed there.",
         "It may start at every boot, although it does not belong to the cluster any more.",
-        "Free the host: `etcdpilot destroy --host HOST`. If the host hangs at boot because it waits for etcd, this "
-        "command also lets the boot continue.",
+        "Free the host: "
+        + Command("destroy --host HOST")
+        + ". If the host hangs at boot because it waits for etcd, this command also lets the boot continue.",
     ),
     "CLU-026": Explanation(
         "A member does not answer reads",
@@ -175,8 +191,9 @@ DIAGNOSES: dict[str, Explanation] = {
         "Their hosts could not be reached during `restore` or `recover quorum`, so they still have the old data and "
         "the old cluster ID.",
         "If they are a majority of the old cluster, they accept writes that this cluster never gets.",
-        "`etcdpilot apply` stops them and renames their data. Those that the cluster file names join as new members. "
-        "Writes that the old cluster has accepted meanwhile are only in the renamed data.",
+        Command("apply")
+        + " stops them and renames their data. Those that the cluster file names join as new members. Writes that "
+        "the old cluster has accepted meanwhile are only in the renamed data.",
     ),
     "DATA-001": Explanation(
         "A member has lost its data",
@@ -184,47 +201,59 @@ DIAGNOSES: dict[str, Explanation] = {
         "before.",
         "A member that starts like this can help elect a leader that lacks confirmed writes. These writes would be lost, "
         "without any alarm.",
-        "Do not start it. `etcdpilot member replace NAME` puts an empty member in its place.",
+        "Do not start it. "
+        + Command("member replace NAME")
+        + " puts an empty member in its place.",
     ),
     "DATA-002": Explanation(
         "Members hold different data",
         "At the same revision, members have different hashes of their data.",
         "What a client reads depends on the member that it asks. etcd notices this only if its corruption checks are "
         "enabled. By default they are not.",
-        "Save a backup of every member. Then replace the member that differs from the majority: `etcdpilot member "
-        "replace NAME`.",
+        "Save a backup of every member. Then replace the member that differs from the majority: "
+        + Command("member replace NAME")
+        + ".",
     ),
     "DATA-003": Explanation(
         "Members have different revisions",
         "Two members have applied the same log entries, but count different revisions.",
         "That is possible only if their data differ.",
-        "Save a backup of every member, compare them with `etcdpilot backup diff`, and replace the member that is wrong.",
+        "Save a backup of every member, compare them with "
+        + Command("backup diff")
+        + ", and replace the member that is wrong.",
     ),
     "DATA-004": Explanation(
         "etcd has raised the alarm CORRUPT",
         "etcd compared its members and found different data.",
         "The cluster refuses writes until the alarm is disarmed.",
-        "`etcdpilot health` shows which member differs. Remove it with `etcdpilot member remove NAME`. Then run `etcdctl "
-        "alarm disarm`, and add the member again with `etcdpilot member add NAME HOST`.",
+        Command("health")
+        + " shows which member differs. Remove it with "
+        + Command("member remove NAME")
+        + ". Then run "
+        + Command.shell("etcdctl alarm disarm")
+        + ", and add the member again with "
+        + Command("member add NAME HOST")
+        + ".",
     ),
     "DATA-005": Explanation(
         "The database is full",
         "A member has reached `quota-backend-bytes`, and etcd has raised the alarm NOSPACE.",
         "The cluster refuses writes; reads and deletions work. The alarm remains even if there is room again.",
-        "`etcdpilot recover nospace` frees space and disarms the alarm.",
+        Command("recover nospace") + " frees space and disarms the alarm.",
     ),
     "DATA-006": Explanation(
         "The database is nearly full",
         "A member's database fills more than 75 % of `quota-backend-bytes`.",
         "At the quota the whole cluster refuses writes.",
-        "If much of the database is free space: `etcdpilot defrag`. Otherwise delete keys, let etcd compact its history "
-        "more often, or raise the quota.",
+        "If much of the database is free space: "
+        + Command("defrag")
+        + ". Otherwise delete keys, let etcd compact its history more often, or raise the quota.",
     ),
     "DATA-007": Explanation(
         "Much of the database is free space",
         "At least 100 MiB and 45 % of the file are free. etcd reuses this space, but does not return it.",
         "It counts towards the quota, and makes backups and restarts slower.",
-        "`etcdpilot defrag` returns it, one member at a time.",
+        Command("defrag") + " returns it, one member at a time.",
     ),
     "DATA-008": Explanation(
         "The history is not compacted",
@@ -264,13 +293,14 @@ DIAGNOSES: dict[str, Explanation] = {
         "Data in memory is gone after a restart of the machine. Over a network every write is slow, and etcd may fail "
         "to lock its files.",
         "Move the data to a local disk with ext4 or xfs: set `hosts.paths.data` in the cluster file, then run "
-        "`etcdpilot apply`.",
+        + Command("apply")
+        + ".",
     ),
     "HOST-001": Explanation(
         "A clock is wrong",
         "The clock of this host differs from those of the other members.",
         "New certificates are refused, and leases end too early or too late after an election.",
-        "Switch on time synchronisation: `systemctl enable --now chrony`.",
+        "Switch on time synchronisation: " + Command.shell("systemctl enable --now chrony") + ".",
     ),
     "HOST-002": Explanation(
         "etcd has too many open files",
@@ -282,19 +312,23 @@ DIAGNOSES: dict[str, Explanation] = {
         "etcd ends again and again",
         "systemd has restarted the service several times.",
         "Each time the member is missing until it has caught up.",
-        "The message names the cause if the log contains it. Otherwise look at the log: `journalctl -u etcd`.",
+        "The message names the cause if the log contains it. Otherwise look at the log: "
+        + Command.shell("journalctl -u etcd")
+        + ".",
     ),
     "HOST-004": Explanation(
         "The service does not start with the machine",
         "The service of etcd runs, but is not enabled.",
         "After a restart of the machine, the member stays down.",
-        "`etcdpilot apply` enables it.",
+        Command("apply") + " enables it.",
     ),
     "HOST-005": Explanation(
         "An option does not exist",
         "A variable begins with `ETCD_`, but etcd has no such option. etcd ignores it, apart from a line in its log.",
         "The intended setting is not active. `ETCD_AUTO_DEFRAG_MODE`, for example, never existed.",
-        "Correct the name, or remove the variable. `etcdpilot lint FILE` finds such errors in files.",
+        "Correct the name, or remove the variable. "
+        + Command("lint FILE")
+        + " finds such errors in files.",
     ),
     "HOST-006": Explanation(
         "Membership changes are not checked",
@@ -306,13 +340,13 @@ DIAGNOSES: dict[str, Explanation] = {
         "The machine is weaker than etcd recommends",
         "etcd recommends two to four processor cores, 8 GB of memory, and an SSD that nothing else uses.",
         "Slow machines cause elections, during which writes are not possible.",
-        "Move the member to a better machine: `etcdpilot member replace NAME --host HOST`.",
+        "Move the member to a better machine: " + Command("member replace NAME --host HOST") + ".",
     ),
     "HOST-011": Explanation(
         "The etcd binary was changed",
         "The etcd on the host is not the one that was installed, or users other than root can change it.",
         "After the next restart, it may fail to start, or do something else.",
-        "`etcdpilot apply` installs it again.",
+        Command("apply") + " installs it again.",
     ),
     "HOST-012": Explanation(
         "A host does not find another one by its name",
@@ -324,37 +358,45 @@ DIAGNOSES: dict[str, Explanation] = {
         "There is no recent backup",
         "The last verified backup is more than twice as old as `backup.schedule` in the cluster file allows.",
         "What was written after the last one cannot be restored.",
-        "Take one with `etcdpilot backup save`, and check why the schedule does not run. Snapshots that members take of "
-        "themselves count only after `etcdpilot backup collect` has verified them.",
+        "Take one with "
+        + Command("backup save")
+        + ", and check why the schedule does not run. Snapshots that members take of themselves count only after "
+        + Command("backup collect")
+        + " has verified them.",
     ),
     "BAK-003": Explanation(
         "A backup schedule is not installed",
         "The cluster file asks for regular backups, but nothing takes them.",
         "There will be no backup when one is needed.",
-        "`etcdpilot backup schedule` installs the schedule.",
+        Command("backup schedule") + " installs the schedule.",
     ),
     "BAK-004": Explanation(
         "A backup on a member's host failed",
         "The members take backups with a timer on their hosts, and the last one failed on this host.",
         "This host has only older backups. If it happens on all hosts, recent changes are in no backup.",
-        "`journalctl -u etcd-backup` on the host shows the reason. If `doctor` also reports that the cluster differs from its "
-        "cluster file, run `etcdpilot apply` first. `systemctl start etcd-backup` on the host tries again.",
+        Command.shell("journalctl -u etcd-backup")
+        + " on the host shows the reason. If `doctor` also reports that the cluster differs from its cluster file, "
+        "run "
+        + Command("apply")
+        + " first. "
+        + Command.shell("systemctl start etcd-backup")
+        + " on the host tries again.",
     ),
     "TOOL-001": Explanation(
         "A change was interrupted",
         "The last change of the cluster stopped in the middle of a step, and there are steps left.",
         "Only a part of the change is done. In the middle of a restore or recovery, the cluster is down.",
-        "`etcdpilot apply` finishes it. A restore or recovery is finished by its own command.",
+        Command("apply") + " finishes it. A restore or recovery is finished by its own command.",
     ),
     "TOOL-002": Explanation(
         "The cluster differs from its cluster file",
-        "`etcdpilot apply` would change something.",
+        f"{mention('apply')} would change something.",
         "Somebody changed the file without applying it, or changed a host by hand.",
-        "`etcdpilot plan` shows the differences.",
+        Command("plan") + " shows the differences.",
     ),
     "TOOL-003": Explanation(
         "Something keeps apply from working",
-        "`etcdpilot apply` would refuse to change the cluster at the moment.",
+        f"{mention('apply')} would refuse to change the cluster at the moment.",
         "You cannot change, upgrade or repair the cluster with it until this is solved.",
         "The message names the cause.",
     ),
@@ -362,13 +404,18 @@ DIAGNOSES: dict[str, Explanation] = {
         "The cluster does not exist",
         "There is a cluster file, but its cluster was not created yet, or it was destroyed.",
         "There is nothing to diagnose.",
-        "`etcdpilot apply` creates the cluster. `etcdpilot check hosts` checks its hosts before that.",
+        Command("apply")
+        + " creates the cluster. "
+        + Command("check hosts")
+        + " checks its hosts before that.",
     ),
     "CONS-001": Explanation(
         "A program has outdated endpoints",
         "The API server of Kubernetes, or Patroni, was given endpoints that are not those of the present members.",
         "If all members in its list fail, the program stops, although the cluster works.",
-        "Correct its endpoints. `etcdpilot env --for kube-apiserver` and `--for patroni` print them.",
+        "Correct its endpoints. "
+        + Command("env --for kube-apiserver")
+        + " and `--for patroni` print them.",
     ),
     "CONS-002": Explanation(
         "A liveness probe restarts etcd when the database is full",
@@ -380,13 +427,15 @@ DIAGNOSES: dict[str, Explanation] = {
         "The release has known errors",
         "etcd's changelogs and security advisories name errors in this release.",
         "The message names the most serious error.",
-        "Upgrade to the newest patch of the same minor release: `etcdpilot upgrade VERSION`.",
+        "Upgrade to the newest patch of the same minor release: "
+        + Command("upgrade VERSION")
+        + ".",
     ),
     "VER-002": Explanation(
         "An upgrade was not finished",
         "The members run different minor releases.",
         "New features stay off. Members should run different minor releases only during an upgrade.",
-        "Upgrade the remaining members: `etcdpilot upgrade VERSION`.",
+        "Upgrade the remaining members: " + Command("upgrade VERSION") + ".",
     ),
     "VER-004": Explanation(
         "The v2 API is on",
@@ -398,7 +447,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The release is no longer maintained",
         "etcd's maintainers do not fix errors in this minor release any more.",
         "Security holes remain open.",
-        "Upgrade to the next minor release: `etcdpilot upgrade VERSION`.",
+        "Upgrade to the next minor release: " + Command("upgrade VERSION") + ".",
     ),
     "AUTH-001": Explanation(
         "The client port is open to everyone",
@@ -423,6 +472,6 @@ DIAGNOSES: dict[str, Explanation] = {
         "The user is not allowed to see the state of the cluster",
         "etcd's access control is on, and it does not let this user see the state of the members.",
         "Nothing else can be checked.",
-        "Log in as a user with the role root: `etcdpilot doctor --user root`.",
+        "Log in as a user with the role root: " + Command("doctor --user root") + ".",
     ),
 }

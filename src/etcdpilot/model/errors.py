@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, cleaned
+from etcdpilot.model.advice import Advice, Command, Remedy, cleaned
 from etcdpilot.model.sentences import clean
 
 
@@ -33,8 +33,13 @@ class EtcdpilotError(Exception):
     def remedy(self, text: str) -> None:
         self.advice = cleaned(text)
 
+    @property
+    def whole(self) -> Remedy:
+        """The whole message, with its commands as values."""
+        return Remedy(self.what, self.why, self.advice)
+
     def __str__(self) -> str:
-        return "\n".join(part for part in (self.what, self.why, self.remedy) if part)
+        return str(self.whole)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,21 +69,24 @@ class SpecError(EtcdpilotError):
         super().__init__(what, why=why, remedy=remedy)
         self.problems = problems
 
-    def __str__(self) -> str:
-        return "\n".join([super().__str__(), *(str(problem) for problem in self.problems)])
+    @property
+    def whole(self) -> Remedy:
+        return Remedy(super().whole, *map(str, self.problems))
 
 
 class MissingExtra(SpecError):
     """An optional part of etcdpilot that is not installed."""
 
     def __init__(self, what: str, extra: str) -> None:
-        import shlex
         import sys
         from importlib.util import find_spec
 
-        python = shlex.quote(sys.executable)
-        pip = f"{python} -m pip install" if find_spec("pip") else f"uv pip install -p {python}"
-        super().__init__(what, remedy=f"Install them with:\n    {pip} 'etcdpilot[{extra}]'")
+        pip = Command.shell("{} -m pip install", sys.executable)
+        if not find_spec("pip"):
+            pip = Command.shell("uv pip install -p {}", sys.executable)
+        super().__init__(
+            what, remedy=Remedy("Install them with:", pip.plus("etcdpilot[{}]", extra))
+        )
 
 
 class Refused(EtcdpilotError):

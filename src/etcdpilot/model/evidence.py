@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.knowledge import Known, Unknown
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
@@ -140,7 +141,7 @@ class HostEvidence:
     name: str  # of the member
     observed: Known[HostObservation] | Unknown
     cause: str = ""
-    todo: str = ""
+    todo: Advice = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,8 +163,7 @@ class DesiredState:
 
 @dataclass(frozen=True, slots=True)
 class ClusterEvidence:
-    """Everything that one look brought. `options` are the words that make a command of etcdpilot
-    mean this cluster, such as `--endpoints …`; empty for the cluster of the present directory."""
+    """Everything that one look brought."""
 
     name: str
     now: datetime
@@ -176,7 +176,6 @@ class ClusterEvidence:
     room: tuple[tuple[str, int], ...] = ()  # free bytes on the disks of members on this machine
     consumers: tuple[Consumer, ...] = ()
     probes: tuple[LivenessProbe, ...] = ()
-    options: str = ""
     findings: tuple[Finding, ...] = ()  # of those who judge something else: certificates, plans
     certificates_at: datetime | None = None  # when certificates were last looked at
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster

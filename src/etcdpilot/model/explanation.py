@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 
 
 @dataclass(frozen=True, slots=True)
@@ -10,6 +11,6 @@ class Explanation:
     """`title` is one short sentence without a full stop; the other texts are whole sentences."""
 
     title: str
-    meaning: str
+    meaning: Advice
     matters: str
-    todo: str
+    todo: Advice

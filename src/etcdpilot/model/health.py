@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 
 SAME_DATA = "same data on all members that answer"
 
@@ -15,7 +16,7 @@ class Proof:
     what: str
     where: str
     holds: bool
-    why: str = ""
+    why: Advice = ""
     checked: bool = True
 
     @property

@@ -3,6 +3,7 @@ others."""
 
 from __future__ import annotations
 
+from etcdpilot.model.advice import Command
 from etcdpilot.model.explanation import Explanation
 
 LINT_FINDINGS: dict[str, Explanation] = {
@@ -38,7 +39,9 @@ LINT_FINDINGS: dict[str, Explanation] = {
         "systemd reads the unit differently than it looks",
         "A backslash at the end of a line joins it with the next one. Only a shell understands redirections and `&&`.",
         "So etcd gets too few or too many options, or a setting of systemd has no effect.",
-        "Correct the line that the message names, then run `systemctl daemon-reload`.",
+        "Correct the line that the message names, then run "
+        + Command.shell("systemctl daemon-reload")
+        + ".",
     ),
     "LINT-006": Explanation(
         "The member will not start again, or will lose its data",
@@ -60,7 +63,9 @@ LINT_FINDINGS: dict[str, Explanation] = {
     ),
     "LINT-009": Explanation(
         "Starting the first member waits for the others",
-        "The service is ready only when a majority of the members runs. `systemctl start` waits for that.",
+        "The service is ready only when a majority of the members runs. "
+        + Command.shell("systemctl start")
+        + " waits for that.",
         "If members are started one after the other, the first start never ends.",
         "Start all members at the same time, or add `--no-block`.",
     ),

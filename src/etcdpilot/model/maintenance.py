@@ -35,7 +35,7 @@ class Trouble:
 
     key: str
     what: str
-    why: str = ""
+    why: Advice = ""
     remedy: Advice = ""
 
 

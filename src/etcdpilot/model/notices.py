@@ -29,7 +29,7 @@ class Notice:
     event: Event
     key: str
     what: str
-    why: str = ""
+    why: Advice = ""
     remedy: Advice = ""
     task: str = ""
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from datetime import datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command
 from etcdpilot.model.certificates import CertificateFacts
 from etcdpilot.model.given import NOTHING_GIVEN, GivenObservation
 from etcdpilot.model.last_run import LastRun
@@ -45,12 +45,14 @@ class IssuedClient:
     announced: bool = True  # False until the user knows that a rotation has renewed it
 
     @property
-    def renewal(self) -> str:
+    def renewal(self) -> Command:
         """The command that issues it again, in the same place."""
-        cn = f" --cn {shlex.quote(self.common_name)}" if self.common_name else " --without-user"
-        if self.common_name == self.name:
-            cn = ""
-        return f"etcdpilot pki client {self.name}{cn} --out {shlex.quote(self.directory)}"
+        issue = Command("pki client {}", self.name)
+        if not self.common_name:
+            issue = issue.plus("--without-user")
+        elif self.common_name != self.name:
+            issue = issue.option("--cn", self.common_name)
+        return issue.option("--out", self.directory)
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,12 +6,12 @@ join it nor be mistaken for one of its members.
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.versions import Version
 
@@ -32,9 +32,9 @@ class Programs:
     kubernetes_hosts: tuple[str, ...] = ()
 
     @property
-    def before_restore(self) -> tuple[str, ...]:
+    def before_restore(self) -> tuple[Advice, ...]:
         """What to do before the restore, a line each; empty if nothing."""
-        lines = []
+        lines: list[Advice] = []
         if self.kubernetes:
             lines.append(
                 f"Kubernetes: stop every kube-apiserver{on_hosts(self.kubernetes_hosts)}. Start them again after the restore."
@@ -47,18 +47,16 @@ class Programs:
                 "    1. patronictl pause --wait",
                 f"    2. stop Patroni{on_hosts(self.patroni_hosts) or ' on every host'}; PostgreSQL continues to run",
                 "    3. restore",
-                *(
-                    f"    4. etcdpilot ctl -- del {shlex.quote(prefix + '/leader')}"
-                    for prefix in self.patroni
-                ),
-                "    5. start Patroni on the host of the primary, then on the others, then: patronictl resume",
+                *("    4. " + Command("ctl -- del {}/leader", prefix) for prefix in self.patroni),
+                "    5. start Patroni on the host of the primary, then on the others, then: "
+                + Command.shell("patronictl resume"),
             ]
         return tuple(lines)
 
     @property
-    def after_restore(self) -> tuple[str, ...]:
+    def after_restore(self) -> tuple[Advice, ...]:
         """What to do after the restore, a line each; empty if nothing."""
-        lines = []
+        lines: list[Advice] = []
         if self.kubernetes:
             lines.append(
                 "Kubernetes: start every kube-apiserver, then restart controllers, schedulers and kubelets."
@@ -66,11 +64,9 @@ class Programs:
         if self.patroni:
             lines += [
                 "Patroni, if you stopped it:",
-                *(
-                    f"    etcdpilot ctl -- del {shlex.quote(prefix + '/leader')}"
-                    for prefix in self.patroni
-                ),
-                "    Start it on the host of the primary, then on the others, then: patronictl resume",
+                *(Remedy(Command("ctl -- del {}/leader", prefix)) for prefix in self.patroni),
+                "    Start it on the host of the primary, then on the others, then: "
+                + Command.shell("patronictl resume"),
             ]
         return tuple(lines)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 
 
 class RotationPhase(Enum):
@@ -48,10 +49,9 @@ class Rotation:
     ended: str = ""
 
     @property
-    def reminder(self) -> str:
+    def reminder(self) -> Remedy:
         """Only its own command continues it, and not `apply`."""
-        verb = "rescue" if self.phase is RotationPhase.RESCUING else "rotate-ca"
-        return (
-            "The replacement of the certificate authorities is not finished. "
-            f"To continue: etcdpilot pki {verb}"
+        rescuing = self.phase is RotationPhase.RESCUING
+        return "The replacement of the certificate authorities is not finished. To continue: " + (
+            Command("pki rescue") if rescuing else Command("pki rotate-ca")
         )

@@ -99,7 +99,7 @@ class RecordedRun:
     running: bool
     plans: tuple[RecordedPlan, ...] = ()
     ended: datetime | None = None
-    error: tuple[str, str, str] | None = None  # what, why, remedy
+    error: tuple[str, str, Advice] | None = None  # what, why, remedy
     stop_requested: bool = False
 
     @property

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from etcdpilot.model.advice import mention
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.files import AuthorityBundle, FileSpec, Text
 from etcdpilot.model.plans import Plan, PlannedStep
@@ -59,7 +60,7 @@ def change_in(document: dict[str, Any]) -> AutomaticChange | None:
 def plan_from_document(document: object) -> Plan:
     """ValueError if the document is not a plan, or comes from another release."""
     if not isinstance(document, dict) or document.get("format") != FORMAT:
-        raise ValueError("it was not written by `etcdpilot plan --out`")
+        raise ValueError(f"it was not written by {mention('plan --out')}")
     if document.get("version") != VERSION:
         raise ValueError(
             f"it has version {document.get('version')!r}, but this etcdpilot reads version {VERSION}"

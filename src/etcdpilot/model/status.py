@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.backups import LastBackup
 from etcdpilot.model.membership import Quorum
 
@@ -40,10 +41,11 @@ class MissingSchedule:
     """A schedule of the cluster file that is not installed. `command` installs it."""
 
     what: str
-    command: str
+    command: Remedy | Command
 
-    def __str__(self) -> str:
-        return f"{self.what} Run: {self.command}"
+    @property
+    def warning(self) -> Remedy:
+        return f"{self.what} Run: " + self.command
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +56,7 @@ class Backups:
     age: timedelta | None
     wanted_every: timedelta | None  # None: not in the cluster file
     missing_schedules: tuple[MissingSchedule, ...] = ()
-    command: str = "backup save"  # brings a new one
+    on_members: bool = False  # only the members take backups, and this machine collects them
 
     @property
     def overdue(self) -> bool:

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.notices import NotifySpec
 
 DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
@@ -127,15 +128,18 @@ class AutomaticChange:
                 return "The database is full"
 
     @property
-    def remedy(self) -> str:
+    def remedy(self) -> Remedy:
         """For a person, if a repair has not lasted."""
         match self.action:
             case Action.LEARNERS | Action.REPLACE:
-                return "To see the state of every member, and what to do:\n    etcdpilot doctor"
+                return Remedy(
+                    "To see the state of every member, and what to do:", Command("doctor")
+                )
             case _:
-                return (
-                    "To see which keys take the space, and to make room once more:\n"
-                    "    etcdpilot top\n    etcdpilot recover nospace"
+                return Remedy(
+                    "To see which keys take the space, and to make room once more:",
+                    Command("top"),
+                    Command("recover nospace"),
                 )
 
 

@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from etcdpilot.model.advice import Advice, Command
+
 
 @dataclass(frozen=True, slots=True)
 class Cause:
@@ -17,7 +19,7 @@ class Cause:
 
     pattern: re.Pattern[str]
     sentence: str
-    todo: str
+    todo: Advice
 
 
 TRIES_AGAIN = "it tries again"  # ends a cause that passes by itself
@@ -26,18 +28,19 @@ REFUSED = "a peer or client was refused"  # begins a cause that hides another on
 CHECK_SERVICE = (
     "Check that the hosts reach the discovery service. The members try again until it answers."
 )
-CHECK_DNS = "Run `etcdpilot dns check`, and correct the records that it names."
+CHECK_DNS = "Run " + Command("dns check") + ", and correct the records that it names."
 NEW_TOKEN = (
-    "Make a new token (see `etcdpilot discovery new --help`), and write it into `bootstrap.discovery` of the cluster "
-    "file."
+    "Make a new token (see "
+    + Command("discovery new --help")
+    + "), and write it into `bootstrap.discovery` of the cluster file."
 )
-APPLY = "Run `etcdpilot apply`: it writes the right files."
-REPLACE = "Replace the member with an empty one: `etcdpilot member replace NAME`."
-WITHOUT_QUORUM = "If the others have no quorum: `etcdpilot recover quorum`."
-OPTIONS = "Correct `etcd.options` in the cluster file, then run `etcdpilot apply`."
+APPLY = "Run " + Command("apply") + ": it writes the right files."
+REPLACE = "Replace the member with an empty one: " + Command("member replace NAME") + "."
+WITHOUT_QUORUM = "If the others have no quorum: " + Command("recover quorum") + "."
+OPTIONS = "Correct `etcd.options` in the cluster file, then run " + Command("apply") + "."
 
 CAUSES: tuple[Cause, ...] = tuple(
-    Cause(re.compile(pattern), sentence, todo)
+    Cause(re.compile(str(pattern)), str(sentence), todo)
     for pattern, sentence, todo in (
         (
             r"discovery server.*(?:x509|tls): ",
@@ -68,19 +71,27 @@ CAUSES: tuple[Cause, ...] = tuple(
         (
             r"x509: certificate is valid for (.+?), not ([^\s\"]+)",
             "a certificate names {1} and not {2}",
-            "The certificate of the member at the other end of the connection lacks a name. In the message, this name "
-            "follows `not`. Add it to `extra-names` of the member at the other end, then run `etcdpilot apply`.",
+            "The certificate of the member at the other end of the connection lacks a name. In the message, this "
+            "name follows `not`. Add it to `extra-names` of the member at the other end, then run "
+            + Command("apply")
+            + ".",
         ),
         (
             r"certificate has expired or is not yet valid",
             "a certificate has expired or is not valid yet",
-            "Run `etcdpilot pki renew`. If nothing answers any more: `etcdpilot pki rescue`. "
-            "Also check the clocks of the hosts.",
+            "Run "
+            + Command("pki renew")
+            + ". If nothing answers any more: "
+            + Command("pki rescue")
+            + ". Also check the clocks of the hosts.",
         ),
         (
             r"certificate signed by unknown authority",
             "a peer shows a certificate of another authority",
-            "`etcdpilot pki status` shows which certificate it is. `etcdpilot apply` writes the right one.",
+            Command("pki status")
+            + " shows which certificate it is. "
+            + Command("apply")
+            + " writes the right one.",
         ),
         (
             r"private key does not match public key",
@@ -95,19 +106,21 @@ CAUSES: tuple[Cause, ...] = tuple(
         (
             r"remote error: tls: (?:bad|unknown) certificate",
             f"{REFUSED}: the other end does not accept its certificate",
-            "`etcdpilot pki status` shows which certificate is wrong, and why.",
+            Command("pki status") + " shows which certificate is wrong, and why.",
         ),
         (
             r"no space left on device",
             "its disk is full",
             "Free space on the disk of the data directory. If only etcd's own quota is used up: "
-            "`etcdpilot recover nospace`.",
+            + Command("recover nospace")
+            + ".",
         ),
         (
             r"permission denied",
             "it may not read or write one of its files: {0}",
-            "Run `etcdpilot apply`. If you have created the file yourself, change its owner to the user that etcd "
-            "runs as.",
+            "Run "
+            + Command("apply")
+            + ". If you have created the file yourself, change its owner to the user that etcd runs as.",
         ),
         (
             r"expected IP in URL for binding \((.+?)\)",
@@ -127,9 +140,12 @@ CAUSES: tuple[Cause, ...] = tuple(
         ),
         (
             r"discovery: found duplicate id|has previously registered with discovery",
-            "it is already registered under its discovery token, but has no data; run `etcdpilot apply` again, which "
-            "starts the members without the discovery service",
-            "Run `etcdpilot apply` again: it starts the members without the discovery service.",
+            "it is already registered under its discovery token, but has no data; run "
+            + Command("apply")
+            + " again, which starts the members without the discovery service",
+            "Run "
+            + Command("apply")
+            + " again: it starts the members without the discovery service.",
         ),
         (
             r"found duplicate name|member with duplicated name",
@@ -138,9 +154,9 @@ CAUSES: tuple[Cause, ...] = tuple(
         ),
         (
             r"discovery: cluster is full|cluster is full",
-            "the cluster of its discovery token is full; add this member with `etcdpilot member add "
-            "NAME HOST`",
-            "Add the member to the running cluster: `etcdpilot member add NAME HOST`.",
+            "the cluster of its discovery token is full; add this member with "
+            + Command("member add NAME HOST"),
+            "Add the member to the running cluster: " + Command("member add NAME HOST") + ".",
         ),
         (
             r"bad discovery endpoint",
@@ -149,17 +165,17 @@ CAUSES: tuple[Cause, ...] = tuple(
         ),
         (
             r"cannot find local etcd member \\?\"(\S+?)\\?\" in SRV",
-            "no SRV record leads to {1}; to see the records, run `etcdpilot dns check`",
+            "no SRV record leads to {1}; to see the records, run " + Command("dns check"),
             CHECK_DNS,
         ),
         (
             r"error querying DNS SRV records for (\S+)",
-            "there is no SRV record {1}; to see the records, run `etcdpilot dns check`",
+            "there is no SRV record {1}; to see the records, run " + Command("dns check"),
             CHECK_DNS,
         ),
         (
             r"scheme mismatch with expected peer",
-            "an SRV record has the wrong scheme; to see which one, run `etcdpilot dns check`",
+            "an SRV record has the wrong scheme; to see which one, run " + Command("dns check"),
             CHECK_DNS,
         ),
         (
@@ -176,7 +192,9 @@ CAUSES: tuple[Cause, ...] = tuple(
         (
             r"cluster ID mismatch",
             "it holds the data of another cluster",
-            "If you do not need the member's data, replace the member with an empty one: `etcdpilot member replace NAME`.",
+            "If you do not need the member's data, replace the member with an empty one: "
+            + Command("member replace NAME")
+            + ".",
         ),
         (
             r"invalid value \\?\"(.+?)\\?\" for (\S+?):",
@@ -186,8 +204,8 @@ CAUSES: tuple[Cause, ...] = tuple(
         (
             r"rejected connection",
             f"{REFUSED}: {{0}}",
-            "`etcdpilot pki status` shows whether a certificate is wrong. Otherwise look at the log of the member that "
-            "was refused.",
+            Command("pki status")
+            + " shows whether a certificate is wrong. Otherwise look at the log of the member that was refused.",
         ),
         (
             r"flag provided but not defined: -+(\S+)",
@@ -203,7 +221,9 @@ CAUSES: tuple[Cause, ...] = tuple(
         (
             r"incompatible with current running cluster",
             "its version does not work with that of the cluster",
-            "Run `etcdpilot upgrade VERSION`. It upgrades one minor release at a time by itself.",
+            "Run "
+            + Command("upgrade VERSION")
+            + ". It upgrades one minor release at a time by itself.",
         ),
         (
             r"lookup (\S+).*(?:no such host|server misbehaving)",
@@ -228,12 +248,12 @@ CAUSES: tuple[Cause, ...] = tuple(
         (
             r"freepages: failed to get all reachable pages|Page expected to be|bbolt\.\(\*DB\)\.freepages",
             "its database is damaged",
-            f"{REPLACE} {WITHOUT_QUORUM}",
+            REPLACE + " " + WITHOUT_QUORUM,
         ),
         (
             r"failed to recover v3 backend from snapshot|snapshot file doesn't exist",
             "its database is damaged: it is older than its last raft snapshot",
-            f"{REPLACE} {WITHOUT_QUORUM}",
+            REPLACE + " " + WITHOUT_QUORUM,
         ),
         (
             r"etcdpilot (?:does not let \S+ start|keeps \S+ from starting): (.+?)(?:\. Without its own data|$)",
@@ -261,7 +281,7 @@ def cause_in(lines: Iterable[str]) -> str:
     return explained(lines)[0]
 
 
-def explained(lines: Iterable[str]) -> tuple[str, str]:
+def explained(lines: Iterable[str]) -> tuple[str, Advice]:
     """The same, and what to do about it."""
     for line in reversed(list(lines)):
         words = words_of(line)[:LONGEST]

@@ -48,6 +48,6 @@ async def look(
     try:
         return Known(await driver_of(wanted, name, hosts).observe(files))
     except HostFailed as error:
-        return Unknown(" ".join(part for part in (error.what, error.why) if part), error.remedy)
+        return Unknown(" ".join(part for part in (error.what, error.why) if part), error.advice)
     except ValueError as error:  # one bad host must not keep the others from being operated
         return Unknown(f"The answer of {name} ({member.host}) cannot be read: {error}.")

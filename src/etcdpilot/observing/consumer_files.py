@@ -41,7 +41,7 @@ async def look_at_consumer(
         async with open_consumer(consumer) as host:
             observed = await look_at_files(consumer, host)
     except (HostFailed, Refused) as error:
-        return Unknown(" ".join(part for part in (error.what, error.why) if part), error.remedy)
+        return Unknown(" ".join(part for part in (error.what, error.why) if part), error.advice)
     except (OSError, ValueError) as error:
         return Unknown(f"{error}.")
     return Known(replace(observed, template=template, password=password))

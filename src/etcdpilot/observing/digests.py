@@ -18,6 +18,7 @@ from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.paging import Pager
 from etcdpilot.model.answers import MemberStatus, RangeResult
 from etcdpilot.model.comparison import (
+    TOO_LARGE,
     Digest,
     Effort,
     HashOfPresentKeys,
@@ -41,7 +42,6 @@ BRIEF_SECONDS, LARGEST_FOR_BRIEF = 3.0, 256 * 2**20
 KEYS_OF_A_PAGE = 1000
 COMPACTIONS = 5  # in a row, each of which takes away the revision that was just chosen
 NUMBERS = struct.Struct("<6q")
-TOO_LARGE = Unknown("the database is large; run etcdpilot doctor --compare-data")
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ async def etcds_hashes(members: Mapping[str, Source], within: float) -> Digests 
         except (Compacted, Unsupported):
             return None
         except ClusterFailed as error:
-            hashes[name] = Unknown(cause_of(error), error.remedy)
+            hashes[name] = Unknown(cause_of(error), error.advice)
     known = {name: each.value for name, each in hashes.items() if isinstance(each, Known)}
     return hashes if len(known) < 2 or known in comparable(known) else None
 
@@ -158,7 +158,7 @@ class PageByPage:
             except Compacted:
                 raise
             except ClusterFailed as error:
-                self._give_up(name, Unknown(cause_of(error), error.remedy))
+                self._give_up(name, Unknown(cause_of(error), error.advice))
                 continue
             if not pages:  # one more key than the first member has is enough to differ
                 end, limit = self._pager.covered_by(page)[1], len(page.kvs) + 1
@@ -172,7 +172,7 @@ class PageByPage:
             try:
                 revisions.append((await client.maintenance.status(timeout=self._within)).revision)
             except ClusterFailed as error:
-                self._give_up(name, Unknown(cause_of(error), error.remedy))
+                self._give_up(name, Unknown(cause_of(error), error.advice))
         self._revision = min(revisions, default=self._revision)
 
     def _give_up(self, name: str, why: Unknown) -> None:

@@ -365,16 +365,16 @@ async def status_or_denial(
     try:
         return Known(await own_status(pinned, within)), None
     except Denied as error:
-        return Unknown(cause_of(error)), Unknown(error.what, error.remedy)
+        return Unknown(cause_of(error)), Unknown(error.what, error.advice)
     except ClusterFailed as error:
-        return Unknown(cause_of(error), error.remedy), None
+        return Unknown(cause_of(error), error.advice), None
 
 
 async def asked(call: Callable[[], Awaitable[Value]]) -> Known[Value] | Unknown:
     try:
         return Known(await call())
     except ClusterFailed as error:
-        return Unknown(cause_of(error), error.remedy)
+        return Unknown(cause_of(error), error.advice)
 
 
 async def reads(client: Client, within: float) -> Known[bool] | Unknown:
@@ -382,7 +382,7 @@ async def reads(client: Client, within: float) -> Known[bool] | Unknown:
     try:
         await read_a_key(client, within)
     except ClusterFailed as error:
-        return Unknown(cause_of(error), error.remedy)
+        return Unknown(cause_of(error), error.advice)
     return Known(True)
 
 

@@ -10,6 +10,7 @@ from datetime import datetime
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import host_part
+from etcdpilot.model.advice import Command
 from etcdpilot.model.certificate_rows import CertificateRow
 from etcdpilot.model.certificates import CertificateFacts, Purpose
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec
@@ -167,14 +168,14 @@ def not_shown(row: CertificateRow) -> Iterator[Finding]:
             f"{row.place} {row.path}",
             "is not the certificate that the member shows",
             "etcd reads the file for every handshake, so it was started with another file.",
-            "Restart the member: etcdpilot restart",
+            "Restart the member: " + Command("restart"),
         )
 
 
 def missing(place: str, path: str, damaged: bool) -> Finding:
     what = "is not a certificate" if damaged else "is missing"
     return Finding(
-        "TLS-009", Severity.ERROR, f"{place} {path}", what, "", "Write it: etcdpilot apply"
+        "TLS-009", Severity.ERROR, f"{place} {path}", what, "", "Write it: " + Command("apply")
     )
 
 
@@ -212,7 +213,7 @@ def bundle_rows(
                 f"{place} {path}",
                 f"does not contain {kept.name}",
                 "After its next restart, the member rejects certificates of this authority.",
-                "Write it: etcdpilot apply",
+                "Write it: " + Command("apply"),
             )
             yield CertificateRow(place, path, kept.name, used_by, None, findings=(finding,))
 
@@ -224,7 +225,7 @@ def unknown_authority(place: str, path: str, facts: CertificateFacts) -> Finding
         f"{place} {path}",
         f"contains an authority that does not belong to this cluster: {facts.common_name}",
         "The member accepts every certificate that this authority signs.",
-        "Remove this authority from the file: etcdpilot apply",
+        "Remove this authority from the file: " + Command("apply"),
     )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import shlex
 import ssl
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -16,6 +15,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import quick_context
 from etcdpilot.libs import pem
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.certificates import CertificateFacts
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
@@ -218,11 +218,14 @@ def credentials(state: StateFolder) -> TlsCredentials | None:
         if not state.authorities():  # etcdpilot cannot issue new ones
             raise
         own = (state.client_ca, state.operator_certificate, state.operator_key)
-        issue = f"    rm {shlex.join(map(str, own))}\n    etcdpilot apply"
         raise SpecError(
             error.what,
             why=error.why,
-            remedy=f"Delete these files, and let etcdpilot issue new ones:\n{issue}",
+            remedy=Remedy(
+                "Delete these files, and let etcdpilot issue new ones:",
+                Command.shell("rm {}", own),
+                Command("apply"),
+            ),
         ) from None
     return TlsCredentials(authorities.encode(), pair.certificate.encode(), pair.key.encode())
 

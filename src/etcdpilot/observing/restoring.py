@@ -20,6 +20,7 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.restoring import Programs, RestoreSource
 from etcdpilot.model.revisions import BUMP, RevisionFloor
@@ -41,7 +42,7 @@ async def judged_source(path: Path, name: str, terms: Terms, floor: RevisionFloo
     if not path.is_file():
         raise SpecError(
             f"The snapshot {name} does not exist.",
-            remedy="To see all backups:\n    etcdpilot backup list",
+            remedy=Remedy("To see all backups:", Command("backup list")),
         )
     return await asyncio.to_thread(judge, path, name, terms, floor)
 
@@ -94,8 +95,10 @@ def require_sound(verdict: Verdict, name: str, terms: Terms) -> None:
         raise Refused(
             f"{name} has no checksum. Nothing was changed.",
             why=str(faults[0]),
-            remedy="If it is a copy of member/snap/db, the last writes may be missing. To use it anyway:\n"
-            f"    etcdpilot restore {name} --without-checksum",
+            remedy=Remedy(
+                "If it is a copy of member/snap/db, the last writes may be missing. To use it anyway:",
+                Command("restore {} --without-checksum", name, again=True),
+            ),
         )
     raise damaged(name, "\n".join(str(fault) for fault in faults))
 
@@ -104,7 +107,7 @@ def damaged(name: str, why: str) -> Refused:
     return Refused(
         f"{name} is not an intact snapshot. Nothing was changed.",
         why=why,
-        remedy="Use another backup:\n    etcdpilot backup list",
+        remedy=Remedy("Use another backup:", Command("backup list")),
     )
 
 
@@ -125,7 +128,9 @@ def of_another_cluster(tables: Tables, name: str, terms: Terms) -> Refused:
         f"{name} is a snapshot of another cluster. Nothing was changed.",
         why=f"Its member list ({members}) does not belong to this cluster, whose ID is or was "
         f"{', '.join(terms.clusters)}.",
-        remedy=f"To restore it anyway:\n    etcdpilot restore {name} --of-another-cluster",
+        remedy=Remedy(
+            "To restore it anyway:", Command("restore {} --of-another-cluster", name, again=True)
+        ),
     )
 
 
@@ -138,13 +143,18 @@ async def require_unchanged(source: RestoreSource) -> None:
         raise Refused(
             f"The snapshot of the unfinished restore cannot be read: {source.path}.",
             why=f"{error.strerror}.",
-            remedy="Bring the file back, or start again with another snapshot:\n    etcdpilot restore FILE",
+            remedy=Remedy(
+                "Bring the file back, or start again with another snapshot:",
+                Command("restore FILE"),
+            ),
         ) from None
     if sha256 != source.sha256:
         raise Refused(
             f"{source.path} has changed since the unfinished restore began.",
             why=f"Its SHA-256 is now {sha256}, and was {source.sha256}.",
-            remedy="To start again with the present file:\n    etcdpilot restore " + source.path,
+            remedy=Remedy(
+                "To start again with the present file:", Command("restore {}", source.path)
+            ),
         )
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.certificates import (
     CLIENT_AUTH,
     SERVER_AUTH,
@@ -362,7 +363,7 @@ def strength(
             yield Finding("TLS-012", Severity.ERROR, use.where, what, why, remedy, stops=True)
 
 
-def issue_with_more_strength(certificate: CertificateFacts, use: CertificateContext) -> str:
+def issue_with_more_strength(certificate: CertificateFacts, use: CertificateContext) -> Advice:
     if certificate.is_ca:
         return replace_authority(use.issuer, expired=False)
     return issue_again(use.issuer)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from enum import Enum
 
-RENEW = "etcdpilot pki renew"
-APPLY = "etcdpilot apply"
+from etcdpilot.model.advice import Advice, Command
+
+RENEW = Command("pki renew")
+APPLY = Command("apply")
 
 
 class Issuer(Enum):
@@ -22,19 +24,19 @@ class Issuer(Enum):
         return cls.ETCDPILOT if issued_here else cls.USER
 
 
-def issue_again(issuer: Issuer, what: str = "Issue it again", command: str = RENEW) -> str:
+def issue_again(issuer: Issuer, what: str = "Issue it again", command: Command = RENEW) -> Advice:
     match issuer:
         case Issuer.ETCDPILOT:
-            return f"{what}: {command}"
+            return f"{what}: " + command
         case Issuer.USER:
-            return f"{what}, replace the old files, and run: {APPLY}"
+            return f"{what}, replace the old files, and run: " + APPLY
         case Issuer.OTHER:
             return f"{what}, and replace the old files. No restart is needed."
         case Issuer.UNKNOWN:
-            return f"{what}. If etcdpilot has issued it: {command}"
+            return f"{what}. If etcdpilot has issued it: " + command
 
 
-def replace_authority(issuer: Issuer, *, expired: bool) -> str:
+def replace_authority(issuer: Issuer, *, expired: bool) -> Advice:
     if issuer in (Issuer.USER, Issuer.OTHER):
         return (
             "Create a new authority. First let all members and clients trust both, then issue all certificates from the "
@@ -42,6 +44,6 @@ def replace_authority(issuer: Issuer, *, expired: bool) -> str:
         )
     if expired:
         what = "Create a new authority, which issues all certificates again"
-        return issue_again(issuer, what, "etcdpilot pki rescue --new-ca")
+        return issue_again(issuer, what, Command("pki rescue --new-ca"))
     what = "Replace the authority"
-    return issue_again(issuer, what, "etcdpilot pki rotate-ca")
+    return issue_again(issuer, what, Command("pki rotate-ca"))

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.files import Files
 from etcdpilot.model.member_refs import MemberRole, role_of
@@ -141,7 +142,7 @@ def last_refusals(
     yield from user_refusals(inputs, steps)
 
 
-def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[str]:
+def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:
     wanted, observed, formed = inputs.wanted, inputs.observed, inputs.has_formed
     yield from returned_warnings(inputs)
     yield from unseen_warnings(inputs)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.certificates import SERVER_AUTH, CertificateFacts
 from etcdpilot.model.files import Files, FileSpec, LeafCertificate, LeafKey
 from etcdpilot.model.member_steps import RemoveMember
@@ -70,7 +71,7 @@ def is_voting(name: str, observed: Observation) -> bool:
     return name in observed.reachable and observed.membership.state_of(name) is MemberState.VOTING
 
 
-def rotation_warnings(recorded: RecordedState) -> Iterator[str]:
+def rotation_warnings(recorded: RecordedState) -> Iterator[Advice]:
     """`apply` does not continue a rotation, so the user is reminded."""
     if recorded.rotation is not None:
         yield recorded.rotation.reminder

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
@@ -43,7 +44,7 @@ def unreachable_refusals(
             yield Refusal(
                 f"The host of {name} cannot be checked.",
                 host.why,
-                f"{remedy}\nThen repeat your command. Nothing was changed.",
+                Remedy(remedy, "Then repeat your command. Nothing was changed."),
                 "I18",
             )
 

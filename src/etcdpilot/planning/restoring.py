@@ -12,6 +12,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
+from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.consumers import Program
 from etcdpilot.model.files import Files
@@ -261,7 +262,7 @@ def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
         )
 
 
-def warnings(inputs: RestoreInput) -> Iterator[str]:
+def warnings(inputs: RestoreInput) -> Iterator[Advice]:
     source, restore = inputs.restore.source, inputs.restore
     if inputs.recorded.formed and not inputs.begun:
         yield (
@@ -282,11 +283,9 @@ def warnings(inputs: RestoreInput) -> Iterator[str]:
                 "it afterwards with `etcdpilot kv flannel FILE`."
             )
         if lines := programs_of(inputs.wanted, source.programs).before_restore:
-            yield "\n    ".join(
-                (
-                    "These programs keep their state in this cluster. Prepare them before you go on.",
-                    *lines,
-                )
+            yield Remedy(
+                "These programs keep their state in this cluster. Prepare them before you go on.",
+                Remedy(*lines).indented("    "),
             )
     if restore.lost and not restore.started and (first := upgrade_first(inputs)):
         yield (

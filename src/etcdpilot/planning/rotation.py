@@ -344,7 +344,7 @@ def lockout_refusal(clients: tuple[IssuedClient, ...], *, can_renew: bool) -> Re
     if not can_renew:
         first = "Let the new authority sign first:\n    etcdpilot pki rotate-ca --until issued\n"
     names = listed(tuple(dict.fromkeys(client.name for client in clients)))
-    renewals = "".join(f"\n    {client.renewal}" for client in clients)
+    renewals = "".join(f"\n    {client.renewal.line()}" for client in clients)
     return Refusal(
         f"The old certificate authority is still needed by {names}.",
         "Their newest certificates were signed by it. Once it is removed, every member rejects these clients. Until then "

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import assert_never
 
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import Archive, Automatic, Directory, Package, Source, Wheel
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.versions import Version
@@ -86,7 +87,10 @@ def checked(found: LocalBinary | None, version: Version, where: str) -> Path:
     if found is None or found.version != version:
         raise SpecError(
             f"{where[0].upper()}{where[1:]} has {f'etcd {found.version}' if found else 'no etcd'}, not etcd {version}.",
-            remedy=f"Name a directory that contains etcd {version}:\n    etcdpilot upgrade {version} --etcd-dir DIR\n"
-            "Or correct etcd.version or etcd.source in the cluster file.",
+            remedy=Remedy(
+                f"Name a directory that contains etcd {version}:",
+                Command("upgrade {} --etcd-dir DIR", version),
+                "Or correct etcd.version or etcd.source in the cluster file.",
+            ),
         )
     return found.directory

@@ -18,6 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from etcdpilot.files.permissions import make_private_directory, require_trusted
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.progress import Progress, report
 from etcdpilot.model.versions import Version
@@ -40,7 +41,10 @@ def one_at_a_time() -> Iterator[None]:
             raise SpecError(
                 f"{WHAT} {place} cannot be written.",
                 why=f"{error.strerror}.",
-                remedy="Name another directory for it:\n    export XDG_CACHE_HOME=DIRECTORY",
+                remedy=Remedy(
+                    "Name another directory for it:",
+                    Command.shell("export XDG_CACHE_HOME=DIRECTORY"),
+                ),
             ) from error
         with handle:
             wait_for(handle.fileno())

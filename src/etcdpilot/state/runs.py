@@ -19,6 +19,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.events import Done, Event, Failed, PlanBecameStale, Started, Waiting
@@ -92,7 +93,7 @@ class RunRecord:
         if self._file is None:
             return
         if isinstance(error, EtcdpilotError):
-            self._write("end", error=[error.what, error.why, error.remedy])
+            self._write("end", error=encode((error.what, error.why, error.advice)))
         elif error is None:
             self._write("end")
         # else it was interrupted: without an end, it is shown as such
@@ -163,7 +164,7 @@ def run_of(name: str, lines: list[dict[str, Any]], *, running: bool, stop: bool)
         running=running and not ended,
         plans=tuple(plans_of(lines)),
         ended=datetime.fromisoformat(last["at"]) if ended else None,
-        error=tuple(last["error"]) if ended and "error" in last else None,
+        error=decode(tuple[str, str, Advice], last["error"]) if ended and "error" in last else None,
         stop_requested=stop,
     )
 

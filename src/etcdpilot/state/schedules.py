@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from etcdpilot.files.writing import write_json
+from etcdpilot.model.advice import Command
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.status import MissingSchedule
 from etcdpilot.state.directory import StateFolder
@@ -109,19 +110,20 @@ def missing_schedules(wanted: ClusterSpec, state: StateFolder) -> Iterator[Missi
     noted = noted_schedules(state)
     on_members = noted.members or apply_schedules_members(wanted)
     if wanted.backup.scheduled and not on_members and not has_timer(wanted):
-        cron = "" if BOOTED.exists() else " --cron"
+        cron = "" if BOOTED.exists() else "--cron"
         if not noted.cron_line:
             yield MissingSchedule(
                 f"No schedule is installed: backup.schedule is {wanted.backup.schedule}, but nothing takes these backups.",
-                f"etcdpilot backup schedule{cron}",
+                Command("backup schedule").plus(cron),
             )
         elif not noted.cron_runs:
             yield MissingSchedule(
                 "Cron has not taken a backup yet.",
-                f"crontab -e\nAdd this line there, unless it is there already:\n    {noted.cron_line}",
+                Command.shell("crontab -e")
+                + f"\nAdd this line there, unless it is there already:\n    {noted.cron_line}",
             )
     if wanted.backup.on_members.scheduled and not on_members:
         yield MissingSchedule(
             "No schedule is installed on the members: backup.on-members is set, but nothing takes these backups.",
-            "etcdpilot backup schedule --on-members",
+            Command("backup schedule --on-members"),
         )

@@ -51,14 +51,12 @@ RETURNED = "CLU-025"  # looked for each time, unlike the findings about certific
 
 async def diagnose_external_cluster(
     config: ClientConfig,
-    options: str,
     name: str = "",
     earlier: Diagnosis | None = None,
     *,
     effort: Effort | None = None,
 ) -> Diagnosis:
-    """Of a cluster that is known by its endpoints. `options` are the words that select it in
-    commands."""
+    """Of a cluster that is known by its endpoints."""
     known = with_recent_certificates(earlier)
     async with open_endpoints(config) as connection:
         certificates = known.findings if known else None
@@ -75,7 +73,6 @@ async def diagnose_external_cluster(
     evidence = replace(
         evidence,
         name=name or evidence.name,
-        options=options,
         certificates_at=known.certificates_at if known else evidence.now,
         room=tuple(room_of(here)),
         consumers=consumers_in(THIS_MACHINE, files),

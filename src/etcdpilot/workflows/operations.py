@@ -164,7 +164,7 @@ def planned(context: ClusterContext, inputs: PlanningInput) -> Plan:
         isinstance(each.step, SaveSnapshot) for each in found.steps
     )
     warnings = [str(each) for each in context.warnings if building or each.path != RELEASE]
-    missing = map(str, missing_schedules(context.wanted, context.state))
+    missing = (each.warning for each in missing_schedules(context.wanted, context.state))
     return replace(
         found,
         refusals=(*found.refusals, *source_refusals(context.wanted, found)),

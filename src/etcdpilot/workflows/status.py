@@ -45,7 +45,7 @@ def known_backups(context: ClusterContext) -> Backups:
         return Backups(newest, age, None, missing)
     if only_members_back_up(context.wanted, context.state):
         wanted_every = interval_of(backup.on_members.schedule)
-        return Backups(newest, age, wanted_every, missing, "backup collect")
+        return Backups(newest, age, wanted_every, missing, on_members=True)
     return Backups(newest, age, interval_of(backup.schedule), missing)
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.dialog import (
     Terminal,
     confirm_steps,
@@ -76,6 +77,6 @@ def renewed_text(chosen: SelectedCluster, before: Sequence[IssuedClient]) -> str
         lines += [
             "These certificates were not renewed, because their files are not where etcdpilot wrote them. To renew "
             "them:",
-            *(f"    {client.renewal}" for client in others),
+            *(f"    {shown(client.renewal)}" for client in others),
         ]
     return "\n".join(["", *(wrapped("", line) for line in lines)])

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.certificates import CLIENTS_READY
 from etcdpilot.console.dialog import (
     Terminal,
@@ -132,7 +133,7 @@ def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
                 "Phase 2 of 3 is done: every member shows a certificate of the new authority. The old one is still trusted.",
                 *(with_new_certificates(new) if new else []),
                 *(["Issue new certificates for these programs:"] if behind else []),
-                *(f"    {client.renewal}" for client in behind),
+                *(f"    {shown(client.renewal)}" for client in behind),
                 "If other programs use the cluster, issue new certificates for them too:",
                 "    etcdpilot pki client NAME --out DIR",
                 *RESTART,

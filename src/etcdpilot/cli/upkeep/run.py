@@ -11,7 +11,13 @@ import click
 from etcdpilot.cli.doctor import find_diagnosis, once
 from etcdpilot.console import documents
 from etcdpilot.console import maintenance as texts
-from etcdpilot.console.endpoints import ExternalCluster, carry_out_on, from_file, opened
+from etcdpilot.console.endpoints import (
+    ExternalCluster,
+    carry_out_on,
+    from_anywhere,
+    from_file,
+    opened,
+)
 from etcdpilot.console.selecting import (
     SelectedCluster,
     require_records,
@@ -131,5 +137,11 @@ def maintained(chosen: SelectedCluster) -> MaintainedCluster:
         return await once(find_diagnosis(file, state, external))
 
     return MaintainedCluster(
-        chosen.wanted, chosen.state, change, lambda: opened(found, external), diagnose, unforeseen
+        chosen.wanted,
+        chosen.state,
+        change,
+        lambda: opened(found, external),
+        diagnose,
+        unforeseen,
+        selection=from_anywhere(chosen),
     )

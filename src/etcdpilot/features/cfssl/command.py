@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import SpecError
@@ -53,7 +54,7 @@ def in_cfssls_words(command: Command) -> Command:
             return command(*arguments, **options)
         except CfsslError as error:
             click.echo(error.as_json(), err=True)
-            for line in (error.why, error.remedy):
+            for line in (error.why, shown(error.advice)):
                 if line:
                     click.echo(f"  {clean(line)}", err=True)
             sys.exit(error.exit_code)
@@ -235,7 +236,7 @@ def print_defaults(kind: str) -> None:
     try:
         click.echo(defaults.print_defaults(kind), nl=False)
     except SpecError as error:
-        raise CommandFailed(error.what, remedy=error.remedy) from None
+        raise CommandFailed(error.what, remedy=error.advice) from None
 
 
 def load_signer(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
@@ -24,6 +23,7 @@ from etcdpilot.libs.gotemplate.executor import execute
 from etcdpilot.libs.gotemplate.functions import function
 from etcdpilot.libs.gotemplate.quoting import quote
 from etcdpilot.libs.gotemplate.values import Func, Value
+from etcdpilot.model.advice import Command, Remedy
 
 
 class ResourceOutcome(Enum):
@@ -106,8 +106,12 @@ class Processor:
         found = find_weakness(dest.with_name(f".{dest.name}.new"))
         if found is not None:
             raise ResourceFailed(
-                f"{dest} is not written, because other users can change its directory. {found.why}\n{found.remedy}\n"
-                f"To write the file nevertheless, run this before confd:\n    export {SAFE}={shlex.quote(found.place)}"
+                Remedy(
+                    f"{dest} is not written, because other users can change its directory. {found.why}",
+                    found.remedy,
+                    "To write the file nevertheless, run this before confd:",
+                    Command.shell("export {}={}", SAFE, found.place),
+                )
             )
 
     def _template(self) -> ConfdTemplate:

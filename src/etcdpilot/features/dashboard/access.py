@@ -22,6 +22,7 @@ from pathlib import Path
 
 from etcdpilot.files.permissions import make_private_directory, require_trusted
 from etcdpilot.files.writing import write_private
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.state.directory import state_home
 
@@ -105,8 +106,11 @@ class Logins:
         except BlockingIOError:
             raise Refused(
                 f"A dashboard already runs on port {self.port}.",
-                remedy=f"To open it in another browser:\n    etcdpilot dashboard --port {self.port} --new-link\n"
-                "To start a second one, choose another --port.",
+                remedy=Remedy(
+                    "To open it in another browser:",
+                    Command("dashboard --port {} --new-link", self.port, selects=False),
+                    "To start a second one, choose another --port.",
+                ),
             ) from None
 
     def is_served(self) -> bool:
@@ -140,7 +144,7 @@ def running_server(port: int | None) -> Logins:
         )
     raise SpecError(
         f"No dashboard runs on port {port}." if port else "No dashboard runs.",
-        remedy="Start one:\n    etcdpilot dashboard",
+        remedy=Remedy("Start one:", Command("dashboard")),
     )
 
 

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import re
-import shlex
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
 from etcdpilot.console.endpoints import ExternalCluster
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.rotation import PHASES
 from etcdpilot.model.steps import RestartMember
@@ -60,29 +59,30 @@ class Action:
         return f"{title} {getattr(self, about) or 'all members'}" if about else title
 
     @property
-    def words(self) -> str:
+    def command(self) -> Command:
         """The command that does the same."""
-        member = shlex.quote(self.member)
-        each = "".join(f" --member {shlex.quote(name)}" for name in self.names)
         match self.do:
             case "replace":
-                host = f" --host {shlex.quote(self.host)}" if self.host else ""
-                return f"member replace {member}{host}"
-            case "remove" | "move-leader":
-                return f"member {self.do} {member}"
-            case "restart" | "defrag":
-                return f"{self.do}{each}{' --all' if each and self.do == 'defrag' else ''}"
+                return Command("member replace {}", self.member).option("--host", self.host)
+            case "remove":
+                return Command("member remove {}", self.member)
+            case "move-leader":
+                return Command("member move-leader {}", self.names)
+            case "restart":
+                return Command("restart").option("--member", *self.names)
+            case "defrag":
+                defrag = Command("defrag").option("--member", *self.names)
+                return defrag.plus("--all") if self.names else defrag
             case "upgrade":
-                directory = f" --etcd-dir {shlex.quote(self.directory)}" if self.directory else ""
-                return f"upgrade {shlex.quote(self.version)}{directory}"
+                return Command("upgrade {}", self.version).option("--etcd-dir", self.directory)
             case "renew":
-                return "pki renew"
+                return Command("pki renew")
             case "rotate-ca":
-                return f"pki rotate-ca --until {shlex.quote(self.phase)}"
+                return Command("pki rotate-ca --until {}", self.phase)
             case "restore":
-                return f"restore {shlex.quote(self.backup)}".rstrip()
+                return Command("restore {}", [self.backup] if self.backup else [])
             case _:
-                return self.do
+                return Command("apply")
 
 
 # Words for people, and the field that completes them.
@@ -107,46 +107,38 @@ def read_action(given: Mapping[str, object]) -> Action:
     return found
 
 
-COMMANDS: tuple[tuple[re.Pattern[str], Callable[[re.Match[str]], Action]], ...] = (
-    (re.compile(r"apply\b"), lambda _: Action("apply")),
-    (re.compile(r"member (replace|remove) ([\w.-]+)"), lambda m: Action(m[1], m[2])),
-    (re.compile(r"member move-leader ([\w.-]+)"), lambda m: Action("move-leader", m[1])),
-    (re.compile(r"restart\b"), lambda _: Action("restart")),
-    (re.compile(r"defrag\b"), lambda _: Action("defrag")),
-    (re.compile(r"upgrade ([\d.]+\d)"), lambda m: Action("upgrade", version=m[1])),
-    (re.compile(r"member (add|update|promote)\b"), lambda _: Action("apply")),
-    (re.compile(r"pki renew\b"), lambda _: Action("renew")),
-    (re.compile(r"pki rotate-ca --until (\w+)"), lambda m: Action("rotate-ca", phase=m[1])),
-    (re.compile(r"restore\b"), lambda _: Action("restore")),
-)
-
-
-PLACEHOLDER = re.compile(r"\b[A-Z]{2,}\b")  # such as NAME or HOST
-
-
-def action_of(command: str) -> Action | None:
-    """The action that finishes what a command of etcdpilot does; None if it needs the command
-    line."""
-    words = command.strip().removeprefix("etcdpilot ")
-    for pattern, make in COMMANDS:
-        if match := pattern.match(words):
-            return make(match)
+def action_of(command: Command) -> Action | None:
+    """The action that finishes what a command does; None if it needs the command line."""
+    match command.verb, command.arguments:
+        case ("apply" | "member add" | "member update" | "member promote", _):
+            return Action("apply")
+        case ("member replace" | "member remove" | "member move-leader", (str(name), *_)):
+            return Action(command.verb.removeprefix("member "), name)
+        case ("restart" | "defrag" | "restore", _):
+            return Action(command.verb)
+        case ("upgrade", (str(version), *_)):
+            return Action("upgrade", version=version)
+        case ("pki renew", _):
+            return Action("renew")
+        case ("pki rotate-ca", ("--until", str(phase), *_)):
+            return Action("rotate-ca", phase=phase)
     return None
 
 
-def suggested_action(remedy: str) -> Action | None:
+def suggested_action(remedy: Advice) -> Action | None:
     """That of the first command in a remedy that has one. Commands that the user must complete,
     such as `member add NAME HOST`, have none."""
-    for line in remedy.splitlines():
-        _, ours, words = line.partition("etcdpilot ")
-        if ours and not PLACEHOLDER.search(words) and (action := action_of(words)):
-            return action
-    return None
+    complete = (each for each in Remedy(remedy).commands if not each.placeholders)
+    return next(filter(None, map(action_of, complete)), None)
+
+
+def command_of(run: RecordedRun) -> Command:
+    return Command("{}", run.command.split())
 
 
 def continuation(run: RecordedRun) -> Action | None:
     """What finishes a run that was interrupted, without doing again what is done."""
-    action = action_of(run.command)
+    action = action_of(command_of(run))
     if action is not None and action.do == "upgrade":
         return Action("apply")  # the cluster file has the new release already
     if action is None or action.do not in ("restart", "defrag"):
@@ -172,7 +164,7 @@ async def change_for(action: Action, cluster: WatchedCluster) -> AsyncIterator[C
         raise Refused(
             f"etcdpilot does not reach the hosts of {cluster.name}.",
             why="It only has the endpoints of this cluster.",
-            remedy=f"The command line helps with the steps on the hosts:\n    {cluster.command(action.words)}",
+            remedy=Remedy("The command line helps with the steps on the hosts:", action.command),
         )
     if action.do == "restore":
         async with restore_change(action, cluster) as change:
@@ -196,7 +188,8 @@ def simple_change(action: Action) -> Change:
         case "upgrade":
             return upgrade_to(action.version, action.directory or None)
         case _:  # they leave the cluster file as it is
-            return Change(action.words, planner_of(action), goal=Goal.KEEP_HEALTHY)
+            words = " ".join(map(str, action.command.words))
+            return Change(words, planner_of(action), goal=Goal.KEEP_HEALTHY)
 
 
 def planner_of(action: Action) -> Planner:

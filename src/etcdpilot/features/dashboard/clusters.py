@@ -18,6 +18,7 @@ from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.questions import Questions
 from etcdpilot.features.dashboard.samples import Samples
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
+from etcdpilot.model.selection import Selection
 from etcdpilot.state.runs import FOLDER as RUNS
 from etcdpilot.workflows.status import status_of_cluster
 
@@ -44,7 +45,7 @@ class WatchedCluster:
     slug: str  # in addresses of pages
     choose: Callable[[], Chosen]  # reads the cluster file again
     external: ExternalCluster  # options of the command line
-    options: str  # that select this cluster in commands to copy
+    selection: Selection  # for commands to copy
     news: News
     file: str | None = None  # the cluster file, if it was named
     name: str = ""
@@ -88,14 +89,6 @@ class WatchedCluster:
     def is_managed(self) -> bool:
         """Whether there is a cluster file, and etcdpilot reaches the hosts."""
         return isinstance(self.chosen, SelectedCluster)
-
-    def command(self, words: str) -> str:
-        """A command to copy that means this cluster."""
-        if not self.options:
-            return f"etcdpilot {words}"
-        if self.options.startswith(("-f ", "--state ")):
-            return f"etcdpilot {self.options} {words}"
-        return f"etcdpilot {words} {self.options}"
 
     def look_again(self) -> None:
         """Do not wait until the next look, because something was changed."""
@@ -215,7 +208,7 @@ class WatchedCluster:
         try:
             if isinstance(self.chosen, ExternalCluster):
                 config, earlier = self.chosen.config(), self.diagnosis
-                found = await diagnose_external_cluster(config, self.options, self.name, earlier)
+                found = await diagnose_external_cluster(config, self.name, earlier)
             elif context is not None:
                 found = await diagnose_cluster(context, self.diagnosis)
             else:

@@ -6,7 +6,6 @@ import asyncio
 import getpass
 import os
 import re
-import shlex
 import shutil
 import socket
 from collections.abc import Callable, Iterator
@@ -14,14 +13,16 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import (
     ExternalCluster,
     choose_cluster,
     with_endpoints,
-    words_to_select,
 )
 from etcdpilot.console.selecting import SelectedCluster
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import MissingExtra, SpecError
+from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.access import Logins
@@ -104,21 +105,22 @@ async def run(
     news = News()
     clusters = list(watched(files, state, external, news))
     served = Dashboard(clusters, news, logins, changes=allow_changes)
-    await serve(served, logins.port, lambda: click.echo(welcome(logins, allow_changes)))
+    await serve(served, logins.port, lambda: say(welcome(logins, allow_changes)))
 
 
-def welcome(logins: Logins, allow_changes: bool) -> str:
+def welcome(logins: Logins, allow_changes: bool) -> Remedy:
     port = logins.port
     mode = (
         "Changes are allowed."
         if allow_changes
         else "It only shows. To allow changes, start it with --allow-changes."
     )
-    return (
-        f"The dashboard runs. {mode}\nOpen this link. It works once:\n    {logins.new_link()}\n"
-        "To open the link on another computer, first run this on that computer:\n"
-        f"    ssh -L {port}:127.0.0.1:{port} {user_and_host()}\nFor another browser:\n"
-        f"    etcdpilot dashboard --port {port} --new-link"
+    return Remedy(
+        f"The dashboard runs. {mode}\nOpen this link. It works once:\n    {logins.new_link()}\nTo open the link "
+        "on another computer, first run this on that computer:",
+        Command.shell("ssh -L {}:127.0.0.1:{} {}", port, port, user_and_host()),
+        "For another browser:",
+        Command("dashboard --port {} --new-link", port, selects=False),
     )
 
 
@@ -149,7 +151,7 @@ def watched(
             slug,
             chooser(chosen, state, options),
             options,
-            options_text(file, state, options),
+            options.selection(Selection(os.path.relpath(file) if file else "", state or "")),
             news,
             file,
             name=name or ", ".join(options.endpoints) or "cluster",
@@ -175,11 +177,3 @@ def free_slug(name: str, taken: set[str]) -> str:
         slug, number = f"{plain}-{number}", number + 1
     taken.add(slug)
     return slug
-
-
-def options_text(file: str | None, state: str | None, external: ExternalCluster) -> str:
-    """The options that select this cluster in commands to copy, without a password."""
-    if external.endpoints or not (file or state):
-        return words_to_select(None, external)
-    words = words_to_select(os.path.relpath(file) if file else None, ExternalCluster())
-    return f"{words} --state {shlex.quote(state)}".strip() if state else words

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.console.status import ago, quorum_text
 from etcdpilot.features.dashboard.actions import Action, suggested_action
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
+from etcdpilot.model.advice import Advice, Command, Remedy, rendered, set_apart
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -39,7 +40,7 @@ class Page:
     title: str
     parts: list[tuple[str, Html]]
     document: object
-    command: str = ""  # that shows the same on the command line
+    command: Command | None = None  # that shows the same on the command line
     fixed: Html = field(default_factory=lambda: Html(""))
     goto: str = ""  # a page that follows by itself, such as a run that has begun
     status: int = 200
@@ -74,7 +75,9 @@ def whole_page(page: Page, frame: Frame) -> Html:
                 for part, html in page.parts
             ],
             page.fixed,
-            command_footer(page.command),
+            command_footer(page.command.line(frame.cluster.selection))
+            if page.command and frame.cluster
+            else None,
             id="main",
             tabindex="-1",
         ),
@@ -148,9 +151,7 @@ def plan_address(cluster: WatchedCluster, action: Action) -> str:
     return f"{address(cluster, 'plan')}?{action.query}"
 
 
-def command_footer(command: str) -> Html | None:
-    if not command:
-        return None
+def command_footer(command: str) -> Html:
     return tag("footer", tag("p", "The same on the command line:"), command_box(command))
 
 
@@ -201,26 +202,17 @@ def quorum_view(quorum: Quorum) -> Html:
     )
 
 
-def paragraphs(text: str, cluster: WatchedCluster) -> Iterator[Html]:
-    """Sentences, and the commands between them, which are indented."""
-    for line in text.splitlines():
-        words, colon, command = line.partition(": etcdpilot ")
-        if line.startswith("  ") and line.strip():
-            yield command_box(with_options(line.strip(), cluster))
-        elif colon:
-            yield tag("p", f"{words}:")
-            yield command_box(with_options(f"etcdpilot {command}", cluster))
-        elif line.strip():
-            yield tag("p", line)
-
-
-def with_options(command: str, cluster: WatchedCluster) -> str:
-    words = command.removeprefix("etcdpilot ")
-    is_ours = words != command and not words.startswith("-")
-    is_for_all = words in ("doctor", "health", "status")
-    if not is_ours or not (cluster.is_managed or is_for_all):
-        return command
-    return cluster.command(words)
+def paragraphs(advice: Advice, cluster: WatchedCluster) -> Iterator[Html]:
+    """Sentences, and a box for each command that is not within one, and for each indented line."""
+    for line in Remedy(advice).lines():
+        command = set_apart(line)
+        text = rendered(Remedy(line[:-1] if command else line), cluster.selection)
+        if text.strip():
+            yield command_box(text.strip()) if text.startswith("  ") else tag("p", text.rstrip())
+        if command:
+            yield command_box(command.line(cluster.selection))
+        if command and command.remark:
+            yield tag("p", command.remark)
 
 
 def not_yet(
@@ -229,7 +221,7 @@ def not_yet(
     """What a page shows, and its document, while something is not known."""
     if found is None:
         return tag("p", label("work", waiting), role="status"), None
-    return error_view(found, cluster), {"error": str(found)}
+    return error_view(found, cluster), {"error": rendered(found.whole, cluster.selection)}
 
 
 def error_view(error: EtcdpilotError, cluster: WatchedCluster) -> Html:
@@ -238,7 +230,7 @@ def error_view(error: EtcdpilotError, cluster: WatchedCluster) -> Html:
         "div",
         label("bad", error.what),
         why,
-        list(paragraphs(error.remedy, cluster)),
+        list(paragraphs(error.advice, cluster)),
         class_="problem",
     )
 
@@ -256,13 +248,13 @@ def finding_view(finding: Finding, cluster: WatchedCluster, *, changes: bool) ->
         "li",
         head,
         why,
-        list(paragraphs(str(finding.remedy), cluster)),
-        plan_link(str(finding.remedy), cluster) if changes else None,
-        tag("p", f"{finding.rule}: etcdpilot explain {finding.rule}", class_="code"),
+        list(paragraphs(finding.remedy, cluster)),
+        plan_link(finding.remedy, cluster) if changes else None,
+        tag("p", f"{finding.rule}: ", Command("explain {}", finding.rule).line(), class_="code"),
     )
 
 
-def plan_link(remedy: str, cluster: WatchedCluster) -> Html | None:
+def plan_link(remedy: Advice, cluster: WatchedCluster) -> Html | None:
     """A link to the plan of what a remedy suggests."""
     action = suggested_action(remedy)
     if action is None:

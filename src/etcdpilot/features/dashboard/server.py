@@ -47,6 +47,7 @@ from etcdpilot.features.dashboard.pages.plans import plans_page, proposal_page, 
 from etcdpilot.features.dashboard.pages.space import space_page
 from etcdpilot.features.dashboard.pages.timeline import timeline_page
 from etcdpilot.features.dashboard.proposals import Planner
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.state.runs import request_stop
 
@@ -108,7 +109,7 @@ class Guard:
         word = request.cookies.get(self.logins.cookie, "")
         if word and self.logins.is_logged_in(word, asked_by(request)):
             return None
-        command = f"etcdpilot dashboard --port {self.logins.port} --new-link"
+        command = Command("dashboard --port {} --new-link", self.logins.port).line()
         if "text/html" not in request.headers.get("accept", ""):
             return PlainTextResponse(f"{NEW_LINK}\n    {command}\n", 401)
         body = [
@@ -169,7 +170,7 @@ class Dashboard:
         word, user = request.path_params["word"], asked_by(request)
         session = self.logins.log_in(word, user)
         if session is None:
-            command = f"etcdpilot dashboard --port {self.logins.port} --new-link"
+            command = Command("dashboard --port {} --new-link", self.logins.port).line()
             body = [
                 tag("h1", "This link does not work any more"),
                 tag("p", "A login link works once, for a quarter of an hour. To get another one:"),

@@ -7,9 +7,11 @@ from pathlib import Path
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.text import clean
 from etcdpilot.model.addresses import MemberUrl, bracketed
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 
 
@@ -66,7 +68,10 @@ def serve(
 
     def say_where() -> None:
         click.echo(f"Discovery service: {settings.base}    tokens are stored in {place}")
-        click.echo(f"To create a token for three members: curl '{settings.base}/new?size=3'")
+        say(
+            "To create a token for three members: "
+            + Command.shell("curl {}/new?size=3", settings.base)
+        )
 
     asyncio.run(serve_it(settings, say_where))
 

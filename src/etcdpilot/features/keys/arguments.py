@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import os
-import shlex
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -13,10 +12,11 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, with_endpoints
-from etcdpilot.console.selecting import Command, with_file, with_output
+from etcdpilot.console.selecting import Callback, with_file, with_output
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.permissions import KEY_PERMISSIONS
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class KeyCluster:
             yield connection.client()
 
 
-def of_cluster(command: Command) -> Command:
+def of_cluster(command: Callback) -> Callback:
     """-f, --state, -o, --endpoints and certificates; the command gets `where` and `output`."""
 
     @functools.wraps(command)
@@ -86,12 +86,14 @@ def of_user(error: Denied, user: str | None, keys: str, *, prefix: bool) -> Etcd
     name = (user or "").partition(":")[0]
     who = f"The etcd user {name}" if name else "The etcd user of this client certificate"
     what = f"{'keys below ' if prefix and keys else ''}{keys or 'all keys'}"
-    place = f"{shlex.quote(keys)}{' --prefix' if prefix or not keys else ''}"
+    place = [keys, "--prefix"] if prefix or not keys else [keys]
     return ClusterFailed(
         f"{who} may not {access} {what}.",
         why=error.why,
-        remedy=f"A user with the role root can allow it, for a role of this user:\n"
-        f"    etcdctl role grant-permission ROLE {access} {place}",
+        remedy=Remedy(
+            "A user with the role root can allow it, for a role of this user:",
+            Command.shell("etcdctl role grant-permission ROLE {} {}", access, place),
+        ),
     )
 
 
@@ -100,18 +102,18 @@ def only(names: tuple[str, ...], verb: str, *, optional: bool = False) -> bytes:
     if len(names) > 1:
         raise surplus(verb, names)
     if not names and not optional:
-        raise SpecError("The argument KEY is missing.", remedy=f"etcdpilot kv {verb} KEY")
+        raise SpecError("The argument KEY is missing.", remedy=Remedy(Command("kv {} KEY", verb)))
     return os.fsencode(names[0]) if names else b""
 
 
 def surplus(verb: str, words: tuple[str, ...]) -> EtcdpilotError:
     """etcdctl ignores extra arguments, and stores only a part of the value."""
+    example = [Placeholder("KEY"), '{"a": 1, "b": 2}'] if verb == "put" else [Placeholder("'KEY'")]
     return SpecError(
         f"`kv {verb}` takes {'two arguments' if verb == 'put' else 'one argument'}, not {len(words)}. Nothing was changed.",
         why="The shell splits arguments at spaces, and braces at commas: "
         + " | ".join(shown(os.fsencode(w)) for w in words),
-        remedy=f"Use quotes:\n    etcdpilot kv {verb} "
-        + ('KEY \'{"a": 1, "b": 2}\'' if verb == "put" else "'KEY'"),
+        remedy=Remedy("Use quotes:", Command("kv {} {}", verb, example)),
     )
 
 

@@ -93,10 +93,10 @@ class KeyImport:
         return self.done
 
     @property
-    def again(self) -> str:
+    def again(self) -> list[str]:
         """The options that continue, and overwrite no more than this import."""
         option = "--only-missing" if self.only_missing else "--resume"
-        return f"{option} --leases" if self.with_leases else option
+        return [option, "--leases"] if self.with_leases else [option]
 
     async def _take(self, lines: AsyncIterator[Line]) -> None:
         chunk: list[Pair] = []

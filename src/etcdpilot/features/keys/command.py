@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shlex
 import sys
 from datetime import datetime
 from itertools import islice
@@ -14,8 +13,8 @@ from typing import Any
 import click
 
 from etcdpilot.console import documents as document
+from etcdpilot.console.advice import say
 from etcdpilot.console.groups import Verbs
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import size
 from etcdpilot.features.keys.arguments import (
     PREFIX,
@@ -27,6 +26,7 @@ from etcdpilot.features.keys.arguments import (
     surplus,
 )
 from etcdpilot.features.keys.export_commands import diff, export, import_
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.rendering.consumers import FLANNEL_PREFIX
 
@@ -130,7 +130,7 @@ def put(
     from etcdpilot.features.keys.changing import put as write
 
     if not words or not words[0]:
-        raise SpecError("The argument KEY is missing.", remedy="etcdpilot kv put KEY VALUE")
+        raise SpecError("The argument KEY is missing.", remedy=Remedy(Command("kv put KEY VALUE")))
     if len(words) > 2:
         raise surplus("put", words)
     key = os.fsencode(words[0])
@@ -178,11 +178,13 @@ def delete(where: KeyCluster, output: str, names: tuple[str, ...], prefix: bool,
     else:
         click.echo(f"{answer.deleted} deleted    rev {answer.header.revision}")
         if answer.deleted:
-            words = f"{shlex.quote(shown(key))} --revision {answer.header.revision - 1}"
+            before = answer.header.revision - 1
             say(
-                f"To bring {'them' if prefix else 'it'} back:\n"
-                f"    etcdpilot kv export {words} > keys.jsonl\n"
-                "    etcdpilot kv import keys.jsonl --only-missing",
+                Remedy(
+                    f"To bring {'them' if prefix else 'it'} back:",
+                    Command("kv export {} --revision {} > keys.jsonl", shown(key), before),
+                    Command("kv import keys.jsonl --only-missing"),
+                ),
                 err=True,
             )
     sys.exit(0 if answer.deleted else 1)
@@ -302,10 +304,12 @@ def history(where: KeyCluster, output: str, names: tuple[str, ...], secrets: boo
         for event in events:
             click.echo("\n".join(views.event_text(event, secrets=secrets, stamp="")))
         if not events:
-            click.echo(
-                f"etcd has no revisions of a key named exactly {shown(key)}.\n"
-                f"To see the keys below it at an older revision:\n"
-                f"    etcdpilot kv get {shlex.quote(shown(key))} --prefix --revision REVISION",
+            say(
+                Remedy(
+                    f"etcd has no revisions of a key named exactly {shown(key)}.\nTo see the keys below it at an "
+                    "older revision:",
+                    Command("kv get {} --prefix --revision REVISION", shown(key)),
+                ),
                 err=True,
             )
     sys.exit(0 if events else 1)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shlex
 import sys
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any
@@ -15,6 +14,7 @@ from etcdpilot.console import documents as document
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.text import plural
 from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, SpecError
 
 if TYPE_CHECKING:
@@ -138,11 +138,11 @@ async def write_import(
                 error.why += "\nKeys before this line may have been written."
             raise
         except ClusterFailed as error:
-            go_on = (
-                f"{work.done.keys} keys were written. To continue:\n"
-                f"    etcdpilot kv import {shlex.quote(source)} {work.again}"
+            go_on = Remedy(
+                f"{work.done.keys} keys were written. To continue:",
+                Command("kv import {} {}", source, work.again),
             )
-            error.remedy = "\n".join(each for each in (error.remedy, go_on) if each)
+            error.advice = Remedy(error.advice, go_on)
             raise
         finally:
             counter.end()
@@ -163,7 +163,7 @@ def diff(where: KeyCluster, output: str, names: tuple[str, ...], exit_code: bool
     if len(names) != 2:
         raise SpecError(
             "Two arguments are needed: prefixes, or files with exports.",
-            remedy="etcdpilot kv diff /a /b",
+            remedy=Remedy(Command("kv diff /a /b")),
         )
     differ = asyncio.run(show_diff(where, names[0], names[1], output))
     sys.exit(1 if exit_code and differ else 0)

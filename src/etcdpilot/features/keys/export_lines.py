@@ -15,6 +15,7 @@ import binascii
 import json
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 FORMAT, VERSION = "keys", 1
@@ -85,7 +86,7 @@ def read_line(text: bytes, number: int, source: str) -> Line:
         raise SpecError(
             f"{source}:{number} is not a line of a key export.",
             why=str(wrong) or type(wrong).__name__,
-            remedy="To export keys:\n    etcdpilot kv export PREFIX > FILE",
+            remedy=Remedy("To export keys:", Command("kv export PREFIX > FILE")),
         ) from None
 
 

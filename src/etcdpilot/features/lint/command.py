@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.selecting import with_output
 from etcdpilot.console.text import clean, more_about, plural
 from etcdpilot.model.advice import UNSELECTED, remedy_fields
@@ -131,7 +132,7 @@ def as_text(
             f"{place}: {each.severity.value} {each.rule} {clean(f'{each.option} {each.what}')}{only}"
         )
         lines += [f"    {clean(each.why)}"] if each.why and each.why != last else []
-        lines += [f"    {clean(str(each.remedy))}"] if each.remedy else []
+        lines += [f"    {clean(shown(each.remedy))}"] if each.remedy else []
         last = each.why
     for old, new in changed:
         lines += ["", *(coloured(clean(line)) for line in difference(old, new))]

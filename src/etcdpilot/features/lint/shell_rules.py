@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from etcdpilot.features.lint.releases import Releases, failing, named
 from etcdpilot.features.lint.starts import ShellCommand, Texts
 from etcdpilot.features.lint.texts import Document, Edit, LintFinding, Place
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.releases import choices, flaws_of, recommended, warnings_when_building
 from etcdpilot.model.versions import Version
@@ -72,14 +73,15 @@ def old_api_by_http(command: ShellCommand, releases: Releases) -> Iterator[LintF
             command.program,
             "uses the public discovery service, which is deprecated",
             "It was unavailable several times, and etcd 3.7 does not support such tokens any more.",
-            "List the members with initial-cluster, or run a service of your own: etcdpilot discovery serve",
+            "List the members with initial-cluster, or run a service of your own: "
+            + Command("discovery serve"),
         )
     if word is None:
         return
     bad = failing(releases, lambda release: release.line < (3, 6))
-    remedy = "Use etcdctl, or the HTTP API below /v3/."
+    remedy: Advice = "Use etcdctl, or the HTTP API below /v3/."
     if "/discovery/" in word.text:
-        remedy = "Create the token with: etcdpilot discovery new"
+        remedy = "Create the token with: " + Command("discovery new")
     yield LintFinding(
         "LINT-007",
         Severity.ERROR,

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import shlex
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,12 +12,13 @@ import click
 from etcdpilot.console.endpoints import (
     ExternalCluster,
     choose_cluster,
+    from_anywhere,
     opened,
     with_endpoints,
-    words_to_select,
 )
 from etcdpilot.console.groups import Verbs
-from etcdpilot.console.selecting import Command, SelectedCluster, find_file, with_file
+from etcdpilot.console.selecting import Callback, SelectedCluster, with_file
+from etcdpilot.model.advice import Command
 
 if TYPE_CHECKING:
     from etcdpilot.features.monitor.scraping import ClientFiles
@@ -40,7 +39,7 @@ def monitor() -> None:
     """
 
 
-def with_export(command: Command) -> Command:
+def with_export(command: Callback) -> Callback:
     return click.option(
         "--no-export",
         "without_export",
@@ -88,22 +87,19 @@ def scrape(
 
     chosen, cluster = monitored_cluster(file, state, external)
     files = files_for(chosen, cluster, certificates, owner)
-    given = {
-        "--certificates": str(certificates) if certificates else "",
-        "--owner": owner or "",
-        "--export-address": "" if export_address == LISTEN else export_address,
-    }
-    options = [f" {name} {shlex.quote(value)}" for name, value in given.items() if value]
-    no_export = " --no-export" if without_export else ""
-    again = cluster.command("monitor scrape") + "".join(options) + no_export
+    scrape = (
+        Command("monitor scrape").option("--certificates", certificates).option("--owner", owner)
+    )
+    address = "" if export_address == LISTEN else export_address
+    again = cluster.line(
+        scrape.option("--export-address", address).plus("--no-export" if without_export else "")
+    )
     about = (
         f"How Prometheus collects the metrics of {cluster.name}. Add these jobs to `scrape_configs` in prometheus.yml,\n"
         f"or name this file in `scrape_config_files`. After members have changed, write it again: {again}"
     )
     if not without_export:
-        export = cluster.command("monitor export")
-        if export_address != LISTEN:
-            export += f" --listen {export_address}"
+        export = cluster.line(Command("monitor export").option("--listen", address))
         about += f"\nThe job {cluster.export_job} needs this command, which keeps running: {export}"
     document = scrape_document(cluster, files, "" if without_export else export_address)
     click.echo(as_yaml(document, about), nl=False)
@@ -192,29 +188,18 @@ def monitored_cluster(
     from etcdpilot.features.monitor.targets import of_cluster_file, of_external_cluster
 
     chosen = choose_cluster(file, state, external)
-    words = words_from_anywhere(chosen, file, state)
+    anywhere = from_anywhere(chosen)
     if isinstance(chosen, SelectedCluster):
-        return chosen, of_cluster_file(chosen.wanted, words)
+        return chosen, of_cluster_file(chosen.wanted, anywhere)
 
     async def found() -> MonitoredCluster:
         async with opened(chosen, external) as context:
             endpoints = context.connection.endpoints
-            return of_external_cluster(context.wanted.name, context.wanted.names, endpoints, words)
+            return of_external_cluster(
+                context.wanted.name, context.wanted.names, endpoints, anywhere
+            )
 
     return chosen, asyncio.run(found())
-
-
-def words_from_anywhere(chosen: Chosen, file: str | None, state: str | None) -> str:
-    """The options that select this cluster in every directory, for readers of alerts."""
-
-    def absolute(path: str | None) -> str | None:
-        return str(Path(path).absolute()) if path else path
-
-    if isinstance(chosen, SelectedCluster) or chosen.name:
-        words = words_to_select(absolute(file or str(find_file())), ExternalCluster())
-        return f"{words} --state {absolute(state)}" if state else words
-    cacert, cert, key = map(absolute, (chosen.cacert, chosen.cert, chosen.key))
-    return words_to_select(None, replace(chosen, cacert=cacert, cert=cert, key=key))
 
 
 def files_for(

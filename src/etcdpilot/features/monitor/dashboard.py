@@ -21,6 +21,7 @@ from etcdpilot.diagnosing.thresholds import (
 from etcdpilot.features.monitor.rules import COMMIT, FSYNC, QUOTA, ROUND_TRIP, SIZE, USED, Series
 from etcdpilot.features.monitor.targets import MonitoredCluster
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command
 
 SCHEMA_VERSION = 36
 COLUMNS, TILE_HEIGHT, GRAPH_HEIGHT = 24, 4, 8
@@ -56,7 +57,7 @@ def dashboard_document(cluster: MonitoredCluster, *, export: bool = True) -> dic
     return {
         "uid": f"etcd-{cluster.name}"[:40],
         "title": f"etcd: {cluster.name}",
-        "description": f"What is wrong, why, and what to do: {cluster.command('doctor')}",
+        "description": f"What is wrong, why, and what to do: {cluster.line(Command('doctor'))}",
         "tags": ["etcd"],
         "timezone": "browser",
         "editable": True,
@@ -181,7 +182,7 @@ def export_tiles(cluster: MonitoredCluster) -> Iterator[Panel]:
     of = Series(cluster)
     yield Panel(
         "Findings",
-        f"Errors and warnings of doctor. To see them: {cluster.command('doctor')}",
+        f"Errors and warnings of doctor. To see them: {cluster.line(Command('doctor'))}",
         "none",
         (
             ("errors", f'etcdpilot_findings{{cluster="{cluster.name}", severity="critical"}}'),
@@ -200,7 +201,7 @@ def export_tiles(cluster: MonitoredCluster) -> Iterator[Panel]:
         expires = of.recorded("etcdpilot_certificate_expires_timestamp_seconds")
         yield Panel(
             "First certificate expires in",
-            f"All of them: {cluster.command('pki status')}",
+            f"All of them: {cluster.line(Command('pki status'))}",
             "s",
             (("", f"min({expires}) - time()"),),
             ((RED, None), (YELLOW, 14 * DAY), (GREEN, 30 * DAY)),

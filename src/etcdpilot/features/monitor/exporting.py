@@ -19,6 +19,7 @@ from etcdpilot.features.monitor.looking import RepeatedLook
 from etcdpilot.features.monitor.metrics import metrics_of
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.progress import ignore, listener
 
@@ -100,5 +101,7 @@ def start(listen: str, registry: CollectorRegistry) -> None:
         raise SpecError(
             f"Cannot listen on {listen}.",
             why=f"{error.strerror}.",
-            remedy="Choose another address:\n    etcdpilot monitor export --listen ADDRESS:PORT",
+            remedy=Remedy(
+                "Choose another address:", Command("monitor export --listen ADDRESS:PORT")
+            ),
         ) from None

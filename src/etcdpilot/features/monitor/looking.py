@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 
 from etcdpilot.backups.checking import backups
 from etcdpilot.console.backup_stores import find_where
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, words_to_select
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.console.selecting import SelectedCluster, select_cluster
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import statuses_of
@@ -75,7 +75,6 @@ class RepeatedLook:
         self._chosen = choose_cluster(file, state, self._options)
         self._file = file
         self._name = "" if isinstance(self._chosen, SelectedCluster) else self._chosen.name
-        self._words = words_to_select(file, external)
         self._full: Diagnosis | None = None  # the last one, with a look at hosts if there are any
         self._difference = DataDifference()
         self._certificates: Seldom[tuple[CertificateRow, ...]] = Seldom(HOURLY)
@@ -107,7 +106,7 @@ class RepeatedLook:
                 found = await diagnose_members(context, effort=Effort.COMPLETE)
         else:
             found = await diagnose_external_cluster(
-                self._chosen.config(), self._words, self._name, self._full, effort=Effort.COMPLETE
+                self._chosen.config(), self._name, self._full, effort=Effort.COMPLETE
             )
         self._difference = self._difference.after(found)
         return bool(self._difference.equal)
@@ -127,9 +126,7 @@ class RepeatedLook:
 
     async def _from_outside(self, chosen: ExternalCluster, now: datetime) -> Diagnosis:
         config = chosen.config()
-        self._full = found = await diagnose_external_cluster(
-            config, self._words, self._name, self._full
-        )
+        self._full = found = await diagnose_external_cluster(config, self._name, self._full)
         if any(each.answers for each in found.evidence.members):
             self._name = found.evidence.name  # members that are all down do not tell it
             async with opening.open_external(config, chosen.name, chosen.state) as context:

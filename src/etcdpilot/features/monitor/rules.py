@@ -35,6 +35,7 @@ from etcdpilot.diagnosing.thresholds import (
 from etcdpilot.features.monitor.scraping import SCRAPE_SECONDS
 from etcdpilot.features.monitor.targets import MonitoredCluster
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Placeholder
 
 CRITICAL, WARNING = "critical", "warning"
 EACH = "by (cluster, member)"
@@ -160,7 +161,7 @@ def recordings(cluster: MonitoredCluster) -> dict[str, str]:
 
 def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
     of = Series(cluster)
-    tolerated = of.recorded(TOLERATED)
+    tolerated, member = of.recorded(TOLERATED), Placeholder("{{ $labels.member }}")
     missing = f"{of.recorded(VOTERS_WORKING)} < {of.recorded(VOTERS)}"
     yield Alert(
         "EtcdQuorumLost",
@@ -169,7 +170,7 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         CRITICAL,
         f"{cluster.name} has no quorum and refuses writes.",
         "Too few members work, or Prometheus cannot reach them.",
-        cluster.command("doctor"),
+        cluster.line(Command("doctor")),
         ("CLU-003", "CLU-022"),
     )
     yield Alert(
@@ -179,7 +180,7 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         CRITICAL,
         f"If one more member of {cluster.name} fails, it refuses writes.",
         "At least one member is down or has no connection to the others.",
-        cluster.command("doctor"),
+        cluster.line(Command("doctor")),
         ("CLU-004",),
     )
     yield Alert(
@@ -189,9 +190,9 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         "{{ $labels.member }} is down.",
         "It does not answer, or has no connection to the other members. If its machine is gone for good: "
-        f"{cluster.command('member replace {{ $labels.member }}')}. If it was removed, write the configuration of "
-        f"Prometheus again: {cluster.command('monitor scrape')}",
-        cluster.command("apply" if cluster.managed else "doctor"),
+        f"{cluster.line(Command('member replace {}', member))}. If it was removed, write the configuration of "
+        f"Prometheus again: {cluster.line(Command('monitor scrape'))}",
+        cluster.line(Command("apply") if cluster.managed else Command("doctor")),
         ("CLU-004", "DATA-001"),
     )
     yield elections_alert(cluster)
@@ -203,7 +204,7 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         "{{ $labels.member }} restarts again and again.",
         "It started {{ $value }} times within 15 minutes. Its log says why it ended.",
-        cluster.command("doctor"),
+        cluster.line(Command("doctor")),
         ("HOST-003",),
     )
     versions = f"count by (cluster, server_version) ({of('etcd_server_version')})"
@@ -214,7 +215,7 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         f"The members of {cluster.name} run different releases of etcd.",
         "This is meant for the time of an upgrade only.",
-        cluster.command("apply" if cluster.managed else "status"),
+        cluster.line(Command("apply") if cluster.managed else Command("status")),
         ("VER-002",),
     )
 
@@ -235,7 +236,7 @@ def elections_alert(cluster: MonitoredCluster) -> Alert:
         f"The leader of {cluster.name} changes often.",
         f"It changed {{{{ $value | humanize }}}} times within {period}. Slow disks, a slow network and busy "
         "processors cause this. During an election, etcd accepts no writes.",
-        cluster.command("doctor"),
+        cluster.line(Command("doctor")),
         ("CLU-012",),
     )
 
@@ -257,7 +258,7 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
             f"More than 1 of 100 {what} take longer than {slow * 1000:.0f} ms, or they take more than "
             f"{recommended * 1000:.0f} ms on average. When disks stall, the cluster elects a new leader. Give etcd an "
             "SSD of its own, and check what else writes to this disk.",
-            cluster.command("doctor"),
+            cluster.line(Command("doctor")),
             ("DISK-002", "CLU-013"),
         )
     enough = f"sum {EACH} (increase({of(ROUND_TRIP + '_count')}[15m])) >= 20"
@@ -268,7 +269,7 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         "Messages between {{ $labels.member }} and other members take long.",
         f"More than 1 of 10 round trips take longer than {SLOW_ROUND_TRIP * 1000:.0f} ms. Each write needs one.",
-        cluster.command("doctor"),
+        cluster.line(Command("doctor")),
         ("CLU-019",),
     )
     yield Alert(
@@ -279,7 +280,7 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         "Writes wait at {{ $labels.member }}.",
         "{{ $value }} writes wait to be confirmed. The cluster gets more of them than its disks and its network can "
         "handle.",
-        cluster.command("top"),
+        cluster.line(Command("top")),
         ("CLU-020",),
     )
     yield Alert(
@@ -290,7 +291,7 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         "{{ $labels.member }} runs out of files.",
         "etcd has {{ $value | humanizePercentage }} of the files and connections open that it may open. At the limit it "
         "accepts no connections any more. Raise `LimitNOFILE` in its service.",
-        cluster.command("doctor"),
+        cluster.line(Command("doctor")),
         ("HOST-002",),
     )
 
@@ -319,7 +320,7 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         "The database of {{ $labels.member }} fills {{ $value | humanizePercentage }} of its quota.",
         f"{full} Defragmentation returns what is free inside.",
-        cluster.command("defrag"),
+        cluster.line(Command("defrag")),
         ("DATA-006",),
     )
     yield Alert(
@@ -329,7 +330,7 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         CRITICAL,
         "The database of {{ $labels.member }} fills {{ $value | humanizePercentage }} of its quota.",
         f"{full} Free space now.",
-        cluster.command("recover nospace"),
+        cluster.line(Command("recover nospace")),
         ("DATA-006",),
     )
     period, ahead = span(GROWTH_PERIOD), f"{FULL_SOON.total_seconds():.0f}"
@@ -341,7 +342,7 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         f"The database of {{{{ $labels.member }}}} will be full in less than {FULL_SOON.days} days.",
         f"It grows as it did in the last {period}. Find out which keys grow, and delete those that are not needed.",
-        cluster.command("top"),
+        cluster.line(Command("top")),
     )
     yield Alert(
         "EtcdDatabaseFragmented",
@@ -351,7 +352,7 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         "Much of the database of {{ $labels.member }} is free space.",
         "{{ $value | humanizePercentage }} of it. Free space counts towards the quota, and makes backups and restarts "
         "slower.",
-        cluster.command("defrag"),
+        cluster.line(Command("defrag")),
         ("DATA-007",),
     )
 
@@ -368,7 +369,7 @@ def monitoring_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         WARNING,
         f"Prometheus has no metrics of {{{{ $labels.member }}}} ({cluster.name}).",
         "Its configuration lacks the member, or names another port. Write the configuration again.",
-        cluster.command("monitor scrape"),
+        cluster.line(Command("monitor scrape")),
     )
 
 
@@ -426,7 +427,7 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         WARNING,
         f"There is no recent backup of {cluster.name}.",
         f"The newest verified backup is older than {OLDEST_BACKUP.days} days, or there is none.",
-        cluster.command("backup save"),
+        cluster.line(Command("backup save")),
     )
     looked = of.recorded("etcdpilot_look_timestamp_seconds")
     yield Alert(
@@ -436,7 +437,7 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         WARNING,
         f"Alarms, certificates and backups of {cluster.name} are not monitored.",
         "The metrics of `etcdpilot monitor export` are missing or old. Start it, and see that Prometheus reaches it.",
-        cluster.command("monitor export"),
+        cluster.line(Command("monitor export")),
     )
 
 
@@ -450,6 +451,6 @@ def of_finding(
         lasts,
         "",
         f"{cluster.name}, {{{{ $labels.member }}}}: {{{{ $labels.title }}}}.",
-        f"{description} More: {cluster.command('doctor')}",
+        f"{description} More: {cluster.line(Command('doctor'))}",
         "{{ $labels.remedy }}",
     )

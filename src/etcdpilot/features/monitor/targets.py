@@ -9,9 +9,11 @@ from dataclasses import replace
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, bracketed
+from etcdpilot.model.advice import UNSELECTED, Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.interfaces import is_unread
+from etcdpilot.model.selection import Selection
 
 ANY_ADDRESS = ("0.0.0.0", "::")
 
@@ -27,12 +29,12 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class MonitoredCluster:
-    """`options` are the words that select this cluster in commands of etcdpilot. `managed`: there
-    is a cluster file, and etcdpilot manages the hosts."""
+    """`selection` works in every directory. `managed`: there is
+    a cluster file, and etcdpilot manages the hosts."""
 
     name: str
     targets: tuple[Target, ...]
-    options: str = ""
+    selection: Selection = UNSELECTED
     managed: bool = False
 
     @property
@@ -43,22 +45,22 @@ class MonitoredCluster:
     def export_job(self) -> str:
         return f"etcdpilot-{self.name}"
 
-    def command(self, words: str) -> str:
+    def line(self, command: Command) -> str:
         """A command for this cluster, to be copied."""
-        return f"etcdpilot {words} {self.options}".rstrip()
+        return command.line(self.selection)
 
 
-def of_cluster_file(wanted: ClusterSpec, options: str) -> MonitoredCluster:
+def of_cluster_file(wanted: ClusterSpec, selection: Selection) -> MonitoredCluster:
     """SpecError if the address of a member is not known yet."""
     for member in wanted.members:
         if is_unread(member):
             raise SpecError(
                 f"The address of {member.name} is not known yet.",
                 why=f"It is read from the interface {member.interface} when the cluster is created.",
-                remedy="Create the cluster first:\n    etcdpilot apply",
+                remedy=Remedy("Create the cluster first:", Command("apply")),
             )
     targets = tuple(target_of(member) for member in wanted.members)
-    return MonitoredCluster(wanted.name, targets, options, managed=True)
+    return MonitoredCluster(wanted.name, targets, selection, managed=True)
 
 
 def target_of(member: MemberSpec) -> Target:
@@ -78,7 +80,7 @@ def at(member: str, url: MemberUrl) -> Target:
 
 
 def of_external_cluster(
-    name: str, members: frozenset[str], endpoints: Mapping[str, Endpoint], options: str
+    name: str, members: frozenset[str], endpoints: Mapping[str, Endpoint], selection: Selection
 ) -> MonitoredCluster:
     """At the endpoints where the members were found. Some advertise their own machine by
     mistake."""
@@ -87,4 +89,4 @@ def of_external_cluster(
         for member, endpoint in sorted(endpoints.items())
         if member in members
     )
-    return MonitoredCluster(name, targets, options)
+    return MonitoredCluster(name, targets, selection)

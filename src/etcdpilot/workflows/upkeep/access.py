@@ -38,7 +38,7 @@ async def proof(what: str, where: str, trying: Awaitable[None]) -> Proof:
     try:
         await trying
     except EtcdpilotError as error:
-        return Proof(what, where, False, str(error))
+        return Proof(what, where, False, error.whole)
     return Proof(what, where, True)
 
 

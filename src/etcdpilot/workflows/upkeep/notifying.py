@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.files.permissions import is_trusted, require_private, require_trusted
+from etcdpilot.model.advice import remedy_fields, rendered
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.maintenance import Outcome, Task, TaskResult
 from etcdpilot.model.sentences import clean
@@ -39,7 +40,7 @@ async def notify(cluster: MaintainedCluster) -> TaskResult:
     sent = read_sent(state)
     for notice in tuple(new_notices(read_record(state), read_proposals(state), sent)):
         try:
-            failure = await send(notice, cluster.policy.notify, cluster.wanted.name) or failure
+            failure = await send(notice, cluster.policy.notify, cluster) or failure
         except EtcdpilotError as error:
             failure = error
             continue  # the next message may be accepted
@@ -51,13 +52,15 @@ async def notify(cluster: MaintainedCluster) -> TaskResult:
     return TaskResult(Task.NOTIFY, Outcome.DONE, text)
 
 
-async def send(notice: Notice, way: NotifySpec, name: str) -> EtcdpilotError | None:
+async def send(
+    notice: Notice, way: NotifySpec, cluster: MaintainedCluster
+) -> EtcdpilotError | None:
     """Send it in every configured way. Returns the error if only one of them failed."""
     failures, ways = [], []
     if way.command:
-        ways.append(run_command(way.command, notice, name))
+        ways.append(run_command(way.command, notice, cluster))
     if way.apprise:
-        ways.append(asyncio.to_thread(send_with_apprise, way.apprise, notice, name))
+        ways.append(asyncio.to_thread(send_with_apprise, way.apprise, notice, cluster))
     for sending in ways:
         try:
             await sending
@@ -68,18 +71,18 @@ async def send(notice: Notice, way: NotifySpec, name: str) -> EtcdpilotError | N
     return failures[0] if failures else None
 
 
-async def run_command(command: str, notice: Notice, name: str) -> None:
+async def run_command(command: str, notice: Notice, cluster: MaintainedCluster) -> None:
     """The message is on its stdin as JSON, and the most important parts in its environment."""
     document = {
-        "cluster": name,
+        "cluster": cluster.wanted.name,
         "event": notice.event.value,
         "key": notice.key,
         "what": notice.what,
-        "why": notice.why,
-        "remedy": str(notice.remedy),
+        "why": rendered(notice.why, cluster.selection),
+        **remedy_fields(notice.remedy, cluster.selection),
     }
     settings = {
-        "ETCDPILOT_CLUSTER": name,
+        "ETCDPILOT_CLUSTER": cluster.wanted.name,
         "ETCDPILOT_EVENT": notice.event.value,
         "ETCDPILOT_MESSAGE": clean(notice.what)[:LONGEST],
     }
@@ -124,7 +127,7 @@ def find_program(name: str) -> Path:
     return Path(name)
 
 
-def send_with_apprise(file: str, notice: Notice, name: str) -> None:
+def send_with_apprise(file: str, notice: Notice, cluster: MaintainedCluster) -> None:
     try:
         import apprise
     except ImportError:
@@ -142,8 +145,9 @@ def send_with_apprise(file: str, notice: Notice, name: str) -> None:
     sender.add(config)
     if not len(sender):
         raise failed(file, "It names no service to send to.")
-    title = f"etcd cluster {name}: {notice.event.value}"
-    body = "\n\n".join(part for part in (notice.what, notice.why, str(notice.remedy)) if part)
+    title = f"etcd cluster {cluster.wanted.name}: {notice.event.value}"
+    parts = (notice.what, notice.why, notice.remedy)
+    body = "\n\n".join(rendered(part, cluster.selection) for part in parts if part)
     # Without the format, mail programs would show what a host has said as HTML, with its links.
     if not sender.notify(body=clean(body), title=title, body_format=apprise.NotifyFormat.TEXT):
         raise failed(file, "At least one service did not take the message.")

@@ -10,7 +10,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.clusterfile import edit as edit_file
+from etcdpilot.model.advice import UNSELECTED
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Refused
+from etcdpilot.model.selection import Selection
 from etcdpilot.model.upkeep import CompactHistory
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange, MadeChange, UpkeepPolicy
 from etcdpilot.observing.clock import Clock, SystemClock
@@ -52,6 +54,7 @@ class MaintainedCluster:
     diagnose: Callable[[], Awaitable[Diagnosis]]
     explain: Callable[[Exception], EtcdpilotError]  # for unexpected errors
     clock: Clock = field(default_factory=SystemClock)
+    selection: Selection = UNSELECTED  # for the commands in messages
     # what each change of the present task has left, if the cluster was not healthy then
     verdicts: list[ClusterFailed | None] = field(default_factory=list)
 

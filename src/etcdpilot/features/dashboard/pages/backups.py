@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shlex
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -24,6 +23,7 @@ from etcdpilot.features.dashboard.layout import (
     table,
     when,
 )
+from etcdpilot.model.advice import Command
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -37,7 +37,7 @@ SHOWN_KEYS = 200
 
 
 def backups_page(cluster: WatchedCluster, *, changes: bool) -> Page:
-    stored, command = cluster.backups, cluster.command("backup list")
+    stored, command = cluster.backups, Command("backup list")
     if stored is None:
         error = cluster.no_backups or cluster.problem
         waiting = tag("p", label("work", "The backups are being listed…"), role="status")
@@ -151,7 +151,7 @@ async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> P
             return await compare(path, context.connection.client())
 
     found = await cluster.questions.ask(("backup", name), find_out)
-    command = cluster.command(f"backup show {shlex.quote(name)}")
+    command = Command("backup show {}", name)
     if not isinstance(found, Comparison):
         body, unknown = not_yet(found, "The backup is being read…", cluster)
         return Page(f"Backup {name}", [("backup", body)], unknown, command)

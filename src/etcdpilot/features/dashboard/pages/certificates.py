@@ -18,6 +18,7 @@ from etcdpilot.features.dashboard.layout import (
     plan_address,
     table,
 )
+from etcdpilot.model.advice import Command
 from etcdpilot.model.rotation import RotationPhase
 
 if TYPE_CHECKING:
@@ -33,7 +34,7 @@ MEANINGS = {
 
 
 def certificates_page(cluster: WatchedCluster, *, changes: bool) -> Page:
-    report, command = cluster.certificates, cluster.command("pki status")
+    report, command = cluster.certificates, Command("pki status")
     if report is None:
         error = cluster.no_certificates or cluster.problem
         waiting = tag("p", label("work", "The certificates are being read…"), role="status")
@@ -42,7 +43,9 @@ def certificates_page(cluster: WatchedCluster, *, changes: bool) -> Page:
     parts = [("certificates", report_view(cluster, report))]
     if cluster.is_managed and report.rows:
         parts.append(("rotation", rotation_view(cluster, report, changes=changes)))
-    return Page("Certificates", parts, json.loads(report_document(report)), command)
+    return Page(
+        "Certificates", parts, json.loads(report_document(report, cluster.selection)), command
+    )
 
 
 def report_view(cluster: WatchedCluster, report: CertificateReport) -> Html:

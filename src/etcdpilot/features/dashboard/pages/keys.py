@@ -15,6 +15,7 @@ from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_tree import Entry, Level, list_level
 from etcdpilot.features.dashboard.layout import Page, address, label, not_yet, table
 from etcdpilot.libs.kubernetes import read_stored
+from etcdpilot.model.advice import Command
 from etcdpilot.model.answers import EventType, WatchEvent
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.observing.key_history import history
@@ -71,17 +72,11 @@ async def keys_page(cluster: WatchedCluster, query: bytes) -> Page:
             ],
             "more": printable(level.more) or None,
         }
-    command = f"kv ls {shell(prefix)}" if prefix else "kv ls"
+    command = Command("kv ls {}", [printable(prefix)] if prefix else [])
     fixed = joined([path_view(cluster, prefix), search_form(cluster)])
-    page = Page("Keys", [("level", body)], document, cluster.command(command))
+    page = Page("Keys", [("level", body)], document, command)
     page.before = fixed
     return page
-
-
-def shell(raw: bytes) -> str:
-    import shlex
-
-    return shlex.quote(printable(raw))
 
 
 def path_view(cluster: WatchedCluster, prefix: bytes, key: bytes = b"") -> Html:
@@ -158,7 +153,7 @@ async def key_page(cluster: WatchedCluster, query: bytes, *, changes: bool) -> P
 
     found = await cluster.questions.ask(("key", key), find_out)
     secrets = show == "secrets"
-    command = cluster.command(f"kv history {shell(key)}")
+    command = Command("kv history {}", printable(key))
     page = Page(printable(key), [], None, command)
     page.before = path_view(cluster, key[: key.rfind(b"/") + 1], key)
     if not isinstance(found, KeyView):

@@ -17,6 +17,7 @@ from etcdpilot.features.dashboard.layout import (
     table,
 )
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.releases import NEWEST
 from etcdpilot.workflows.upgrade import has_own_directory
@@ -35,12 +36,12 @@ def members_page(cluster: WatchedCluster, *, changes: bool) -> Page:
     if cluster.problem is not None:
         parts.append(("problem", error_view(cluster.problem, cluster)))
     if status is None:
-        return Page("Members", [*parts, ("members", Html(""))], None, cluster.command("status"))
+        return Page("Members", [*parts, ("members", Html(""))], None, Command("status"))
     parts.append(("members", members_table(cluster, status, changes=changes)))
     parts.append(("reach", reach_table(cluster)))
     fixed = upgrade_form(cluster) if changes and cluster.is_managed else Html("")
     document = status_document(status)["members"]
-    return Page("Members", parts, document, cluster.command("status"), fixed)
+    return Page("Members", parts, document, Command("status"), fixed)
 
 
 def members_table(cluster: WatchedCluster, status: Status, *, changes: bool) -> Html:

@@ -23,6 +23,7 @@ from etcdpilot.features.dashboard.layout import (
     quorum_view,
     table,
 )
+from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.restoring import DEFAULT_QUOTA
@@ -96,7 +97,7 @@ def overview_page(cluster: WatchedCluster, *, changes: bool) -> Page:
     kind, sentence = verdict(cluster)
     head = [tag("p", label(kind, sentence), class_=f"verdict {kind}", role="status")]
     if cluster.problem is not None:
-        head += [tag("p", cluster.problem.why), *paragraphs(cluster.problem.remedy, cluster)]
+        head += [tag("p", cluster.problem.why), *paragraphs(cluster.problem.advice, cluster)]
     elif status is not None and status.quorum.voters:
         facts = [f"etcd {status.version or '?'}", f"leader {status.leader or 'none'}"]
         if status.revision is not None:
@@ -105,15 +106,17 @@ def overview_page(cluster: WatchedCluster, *, changes: bool) -> Page:
     document = {
         "state": sentence,
         "numbers": {name: value for name, value, _, _ in four_numbers(cluster)},
-        "status": status_document(status) if status else None,
-        "diagnosis": diagnosis_document(cluster.diagnosis) if cluster.diagnosis else None,
+        "status": status_document(status, cluster.selection) if status else None,
+        "diagnosis": diagnosis_document(cluster.diagnosis, cluster.selection)
+        if cluster.diagnosis
+        else None,
     }
     parts = [
         ("verdict", Html("".join(head))),
         ("numbers", numbers_view(cluster)),
         ("findings", findings_view(cluster, changes=changes)),
     ]
-    return Page("Overview", parts, document, cluster.command("doctor"))
+    return Page("Overview", parts, document, Command("doctor"))
 
 
 def numbers_view(cluster: WatchedCluster) -> Html:
@@ -151,7 +154,12 @@ def backup_age(cluster: WatchedCluster) -> tuple[str, str, str, str]:
     if known is None or known.age is None:
         stored = cluster.backups.backups if cluster.backups else ()
         if not stored:
-            return title, "none", "To create one: etcdpilot backup save", "warn"
+            return (
+                title,
+                "none",
+                f"To create one: {Command('backup save').line(cluster.selection)}",
+                "warn",
+            )
         age = datetime.now(UTC) - stored[-1].taken_at
         return title, ago(age), "old", "good"
     return title, ago(known.age), "old", "warn" if known.overdue else "good"
@@ -224,7 +232,7 @@ def findings_view(cluster: WatchedCluster, *, changes: bool) -> Html:
         tag(
             "details",
             tag("summary", f"Not checked: {len(unchecked)}"),
-            tag("ul", [tag("li", each) for each in unchecked]),
+            tag("ul", [tag("li", rendered(each, cluster.selection)) for each in unchecked]),
             id="unchecked",
         )
         if unchecked

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.certificates import question_about_clients
 from etcdpilot.console.text import plural
-from etcdpilot.features.dashboard.actions import Action, continuation
+from etcdpilot.features.dashboard.actions import Action, command_of, continuation
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import (
     Page,
@@ -21,6 +21,7 @@ from etcdpilot.features.dashboard.layout import (
     when,
 )
 from etcdpilot.features.dashboard.proposals import Planner, Proposal
+from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress
@@ -60,7 +61,7 @@ def plans_page(cluster: WatchedCluster, *, changes: bool) -> Page:
         else Html("")
     )
     documents = [run_document(run, cluster) for run in found]
-    return Page("Plans", [("runs", body)], documents, cluster.command("journal"), fixed)
+    return Page("Plans", [("runs", body)], documents, Command("journal"), fixed)
 
 
 def run_address(cluster: WatchedCluster, run: RecordedRun) -> str:
@@ -76,7 +77,7 @@ def run_label(run: RecordedRun) -> Html:
 
 
 def run_document(run: RecordedRun, cluster: WatchedCluster) -> dict[str, Any]:
-    found: dict[str, Any] = encode(run)
+    found: dict[str, Any] = encode(run, cluster.selection)
     return found | {"page": run_address(cluster, run)}
 
 
@@ -103,7 +104,7 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
     if changes:
         head.append(run_buttons(cluster, run))
     plans = [
-        plan_view(plan.outline, states(plan, run)) for plan in reversed(run.plans)
+        plan_view(cluster, plan.outline, states(plan, run)) for plan in reversed(run.plans)
     ]  # the newest first: it is the one that counts
     body = plans[:1]
     if len(plans) > 1:
@@ -112,8 +113,8 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
     parts = [("state", joined(head)), ("steps", joined(body))]
     document = run_document(run, cluster)
     if left is not None:
-        document["error"] = [left.what, left.why, left.remedy]
-    return Page(run.command, parts, document, cluster.command(run.command))
+        document["error"] = [left.what, left.why, rendered(left.advice, cluster.selection)]
+    return Page(run.command, parts, document, command_of(run))
 
 
 def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
@@ -150,7 +151,7 @@ def states(plan: RecordedPlan, run: RecordedRun) -> Iterator[StepProgress]:
 
 def proposal_page(cluster: WatchedCluster, proposal: Proposal, *, changes: bool) -> Page:
     action = proposal.action
-    command = cluster.command(action.words)
+    command = action.command
     if not changes:
         text = "This dashboard is read-only. To plan changes here, start it with --allow-changes."
         return Page(action.title, [("plan", tag("p", text))], {"error": text}, command, status=403)
@@ -170,12 +171,12 @@ def proposal_page(cluster: WatchedCluster, proposal: Proposal, *, changes: bool)
     if proposal.plan is not None:
         if proposal.may_be_approved and not proposal.running and proposal.plan.steps:
             head.append(approval(cluster, proposal, proposal.plan))
-        head.append(plan_view(proposal.plan))
+        head.append(plan_view(cluster, proposal.plan))
     document = {
         "ready": proposal.is_ready,
         "approve": proposal.digest or None,
-        "plan": encode(proposal.plan) if proposal.plan else None,
-        "error": str(proposal.error) if proposal.error else None,
+        "plan": encode(proposal.plan, cluster.selection) if proposal.plan else None,
+        "error": rendered(proposal.error.whole, cluster.selection) if proposal.error else None,
     }
     return Page(
         action.title, [("plan", joined(head))], document, command, options_form(cluster, action)
@@ -251,7 +252,9 @@ def options_form(cluster: WatchedCluster, action: Action) -> Html:
 # The steps
 
 
-def plan_view(plan: PlanOutline, progress: Iterable[StepProgress] = ()) -> Html:
+def plan_view(
+    cluster: WatchedCluster, plan: PlanOutline, progress: Iterable[StepProgress] = ()
+) -> Html:
     known = list(progress) or [NOT_BEGUN] * len(plan.steps)
     items = []
     for step, state in zip(plan.steps, known, strict=True):
@@ -270,7 +273,9 @@ def plan_view(plan: PlanOutline, progress: Iterable[StepProgress] = ()) -> Html:
             )
         )
     before = tag("p", "Before: ", quorum_view(plan.start)) if plan.start.voters else None
-    warnings = [tag("p", label("warn", str(each))) for each in plan.warnings]
+    warnings = [
+        tag("p", label("warn", rendered(each, cluster.selection))) for each in plan.warnings
+    ]
     return joined(
         [warnings, before, tag("ol", items, class_="steps") if items else None, files_view(plan)]
     )

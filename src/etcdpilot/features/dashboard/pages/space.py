@@ -14,6 +14,7 @@ from etcdpilot.features.dashboard.key_tree import Entry, list_level
 from etcdpilot.features.dashboard.layout import Page, address, not_yet, plan_address, table
 from etcdpilot.features.dashboard.pages.keys import keys_address
 from etcdpilot.features.dashboard.pages.overview import quota_forecast, quota_of
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ async def space_page(cluster: WatchedCluster, *, changes: bool, measure: bool) -
             for each in shares
         ],
     }
-    return Page("Space", parts, document, cluster.command("top"))
+    return Page("Space", parts, document, Command("top"))
 
 
 def members_view(

@@ -17,6 +17,7 @@ from etcdpilot.features.dashboard.charts import Axis, line_graph, marks
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, address, label, table
 from etcdpilot.features.dashboard.pages.plans import run_address
+from etcdpilot.model.advice import Command
 from etcdpilot.state.runs import runs
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def timeline_page(cluster: WatchedCluster, hours: int) -> Page:
         ("graphs", graphs(cluster, axis)),
         ("table", events_table(list(reversed(numbered)))),
     ]
-    page = Page("Timeline", parts, [asdict(each) for each in found], cluster.command("journal"))
+    page = Page("Timeline", parts, [asdict(each) for each in found], Command("journal"))
     page.before = spans(cluster, hours)
     return page
 
