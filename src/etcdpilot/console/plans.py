@@ -202,7 +202,7 @@ def first_commands(wanted: ClusterSpec) -> str:
         lines[f"{call} down"] = "stop it; the data stays"
     else:
         lines[f"{call} upkeep install"] = "renew certificates and take backups automatically"
-    if not wanted.encrypted or not wanted.tls.issued_here:
+    if not wanted.issues_certificates:
         del lines[f"{call} pki client NAME --out DIR"]
     width = max(map(len, lines))
     if 8 + width + max(map(len, lines.values())) > terminal_width():
@@ -216,7 +216,7 @@ def first_commands(wanted: ClusterSpec) -> str:
 def built_text(wanted: ClusterSpec, state: Path) -> str:
     """The text after the first apply: what to type next, and what to copy to a safe place."""
     lines = [first_commands(wanted)]
-    if wanted.encrypted and wanted.tls.issued_here:
+    if wanted.issues_certificates:
         lines += [
             "",
             wrapped("", "Keep a copy of this cluster's CA keys on another machine."),

@@ -111,7 +111,7 @@ def operator_row(facts: CertificateFacts, inputs: CertificateInput) -> Certifica
     from etcdpilot.pki.checks import CertificateContext, check_certificate
 
     pair = inputs.state.operator()
-    given = not inputs.wanted.tls.issued_here and inputs.state.client_ca.exists()
+    given = not inputs.wanted.tls.issuer.issues_here and inputs.state.client_ca.exists()
     trusted = (
         inputs.state.client_ca.read_bytes()
         if given

@@ -49,7 +49,7 @@ class CertificateInput:
 
     @property
     def issuer(self) -> Issuer:
-        return Issuer.of(self.wanted.tls.issued_here)
+        return Issuer.of(self.wanted.tls.issuer.issues_here)
 
     def trusted(self, name: str) -> bytes:
         return "".join(each.certificate for each in self.recorded.trusted(name)).encode()
@@ -287,7 +287,7 @@ def given_key_matches(
 ) -> bool | None:
     """Certificate and key were checked together when they were given, so both files on the host
     must equal those. None if the files on this machine have changed since."""
-    given = inputs.wanted.tls.given
+    given = inputs.wanted.tls.issuer.provided_files
     if key is None:
         return False
     if given is None:

@@ -154,7 +154,7 @@ def planned(context: ClusterContext, inputs: PlanningInput) -> Plan:
     from etcdpilot.applying.versions import source_refusals
     from etcdpilot.model.steps import SaveSnapshot
 
-    if context.wanted.tls.given is not None:
+    if context.wanted.tls.issuer.provided_files is not None:
         from etcdpilot.observing.trust import with_trust
 
         recorded = with_trust(inputs.recorded, context.wanted, context.state.root, inputs.observed)
