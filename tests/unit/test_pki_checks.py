@@ -12,7 +12,7 @@ from etcdpilot.model.certificates import CertificateFacts, KeyUsage, Purpose
 from etcdpilot.model.findings import Severity
 from etcdpilot.observing.certificate_files import purpose_of
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate, covers
-from etcdpilot.pki.remedies import Issuer
+from etcdpilot.pki.remedies import IssuedBy
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 
@@ -55,7 +55,7 @@ LEAF = replace(
 )
 SERVER = CertificateContext(
     "etcd-0 server.crt",
-    Issuer.ETCDPILOT,
+    IssuedBy.ETCDPILOT,
     Purpose.SERVER,
     addresses=("10.0.1.10", "localhost"),
     chain=(LEAF, AUTHORITY),
@@ -79,7 +79,7 @@ def test_a_good_certificate_has_no_findings(use: CertificateContext):
 
 
 def test_properties_that_were_not_observed_are_not_reported():
-    assert check_certificate(LEAF, CertificateContext("somewhere", Issuer.ETCDPILOT), NOW) == ()
+    assert check_certificate(LEAF, CertificateContext("somewhere", IssuedBy.ETCDPILOT), NOW) == ()
 
 
 @pytest.mark.parametrize(
@@ -270,21 +270,21 @@ def test_the_most_severe_finding_comes_first():
 )
 def test_an_expiring_ca_is_reported_a_year_before(days: int, severity: Severity | None):
     found = check_authority(
-        AUTHORITY, "peer-ca.crt", Issuer.ETCDPILOT, AUTHORITY.not_after - timedelta(days=days)
+        AUTHORITY, "peer-ca.crt", IssuedBy.ETCDPILOT, AUTHORITY.not_after - timedelta(days=days)
     )
     assert [(f.rule, f.severity) for f in found] == ([("TLS-002", severity)] if severity else [])
 
 
 def test_a_trusted_certificate_that_is_not_a_ca_is_reported():
     (finding,) = check_authority(
-        replace(LEAF, not_after=AUTHORITY.not_after), "peer-ca.crt", Issuer.ETCDPILOT, NOW
+        replace(LEAF, not_after=AUTHORITY.not_after), "peer-ca.crt", IssuedBy.ETCDPILOT, NOW
     )
     assert finding.rule == "TLS-010"
 
 
-@pytest.mark.parametrize("issuer", [Issuer.USER, Issuer.OTHER])
+@pytest.mark.parametrize("issuer", [IssuedBy.USER, IssuedBy.OTHER])
 def test_commands_that_issue_certificates_are_not_suggested_where_others_issue_them(
-    issuer: Issuer,
+    issuer: IssuedBy,
 ) -> None:
     later = AUTHORITY.not_after + timedelta(days=1)
     use = replace(SERVER, issuer=issuer, addresses=("10.9.9.9",), key="another")
@@ -294,11 +294,11 @@ def test_commands_that_issue_certificates_are_not_suggested_where_others_issue_t
         *check_authority(AUTHORITY, "peer-ca.crt", issuer, later - timedelta(days=30)),
     ]
     assert len(found) > 5 and all(each.remedy for each in found)
-    not_ours = "etcdpilot" if issuer is Issuer.OTHER else "etcdpilot pki"
+    not_ours = "etcdpilot" if issuer is IssuedBy.OTHER else "etcdpilot pki"
     assert not [each.remedy for each in found if not_ours in each.remedy]
 
 
 def test_a_file_of_unknown_origin_is_only_renewed_by_etcdpilot_if_that_has_issued_it() -> None:
-    use = CertificateContext("server.crt", Issuer.UNKNOWN)
+    use = CertificateContext("server.crt", IssuedBy.UNKNOWN)
     (finding,) = check_certificate(LEAF, use, LEAF.not_after + timedelta(days=1))
     assert finding.remedy == "Issue it again. If etcdpilot has issued it: etcdpilot pki renew"

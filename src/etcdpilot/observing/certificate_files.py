@@ -14,7 +14,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
 from etcdpilot.pki.keys import load_key, public_key_digest
 from etcdpilot.pki.reading import chain, read_certificates
-from etcdpilot.pki.remedies import Issuer
+from etcdpilot.pki.remedies import IssuedBy
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ def check_file(
         found = [
             finding
             for authority in certificates
-            for finding in check_authority(authority, where, Issuer.UNKNOWN, moment)
+            for finding in check_authority(authority, where, IssuedBy.UNKNOWN, moment)
         ]
         return CheckedFile(path, certificates, tuple(found))
     use = _use(path, text, question)
@@ -65,7 +65,7 @@ def _use(path: Path, text: bytes, question: ExpectedCertificate) -> CertificateC
     key = question.key or key_beside(path)
     return CertificateContext(
         where=str(path),
-        issuer=Issuer.UNKNOWN,
+        issuer=IssuedBy.UNKNOWN,
         purpose=Purpose(question.purpose) if question.purpose else purpose_of(path),
         addresses=question.hosts,
         sources=question.sources,

@@ -18,7 +18,7 @@ from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.pki.checks import CertificateContext, check_certificate
 from etcdpilot.pki.reading import chain, read_certificate
-from etcdpilot.pki.remedies import Issuer
+from etcdpilot.pki.remedies import IssuedBy
 
 
 async def look_at_external_certificates(
@@ -44,7 +44,7 @@ def own_row(own: TlsCredentials | None, now: datetime) -> Iterator[CertificateRo
     if own is not None and own.certificate:
         facts = read_certificate(own.certificate)
         where = "this machine, the client certificate"
-        use = CertificateContext(where, Issuer.OTHER, Purpose.CLIENT)
+        use = CertificateContext(where, IssuedBy.OTHER, Purpose.CLIENT)
         row = CertificateRow("this machine", "client certificate", "client", "etcdpilot", facts)
         yield replace(row, findings=check_certificate(facts, use, now))
 
@@ -64,7 +64,7 @@ async def look_at_member(
             way_up = chain(as_text(answer.chain), trusted)
             use = CertificateContext(
                 f"{member.name} {url}",
-                Issuer.OTHER,
+                IssuedBy.OTHER,
                 Purpose.SERVER,
                 addresses=(name,),
                 chain=way_up,
@@ -78,7 +78,7 @@ async def look_at_member(
             if answer.chain:
                 peer = Endpoint.parse(url)
                 use = CertificateContext(
-                    f"{member.name} {url}", Issuer.OTHER, Purpose.PEER, addresses=(peer.host,)
+                    f"{member.name} {url}", IssuedBy.OTHER, Purpose.PEER, addresses=(peer.host,)
                 )
                 leaf = read_certificate(answer.chain[0])
                 found.append(listener_row(member, url, leaf, use, now))

@@ -168,7 +168,7 @@ Texts = dict[str, bytes | None]
 def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> GivenPair:
     from etcdpilot.pki.checks import CertificateContext, check_certificate
     from etcdpilot.pki.reading import chain, read_certificates
-    from etcdpilot.pki.remedies import Issuer
+    from etcdpilot.pki.remedies import IssuedBy
 
     def pair(facts: CertificateFacts | None, *findings: Finding) -> GivenPair:
         return GivenPair(use.owner, use.purpose, use.certificate, facts, findings, use.addresses)
@@ -188,7 +188,7 @@ def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> Given
         facts,
         CertificateContext(
             where=use.certificate,
-            issuer=Issuer.USER,
+            issuer=IssuedBy.USER,
             purpose=use.purpose,
             addresses=use.addresses,
             nearby=use.nearby,
@@ -218,7 +218,7 @@ def look_at_key(path: str, text: bytes | None) -> tuple[str | None, tuple[Findin
 def authority_findings(given: GivenFiles, texts: Texts, now: datetime) -> Iterator[Finding]:
     from etcdpilot.pki.checks import check_authority
     from etcdpilot.pki.reading import read_certificates
-    from etcdpilot.pki.remedies import Issuer
+    from etcdpilot.pki.remedies import IssuedBy
 
     for path in dict.fromkeys((given.of("client_ca"), given.of("peer_ca"))):
         text = texts[path]
@@ -231,7 +231,7 @@ def authority_findings(given: GivenFiles, texts: Texts, now: datetime) -> Iterat
             yield unreadable(path, error.why or error.what)
             continue
         for authority in authorities:
-            yield from check_authority(authority, path, Issuer.USER, now)
+            yield from check_authority(authority, path, IssuedBy.USER, now)
 
 
 def unreadable(path: str, why: str) -> Finding:
@@ -278,7 +278,7 @@ def look_at_signer(signer: Signer, now: datetime) -> SignerObservation:
     signs."""
     from etcdpilot.pki.checks import check_authority
     from etcdpilot.pki.reading import read_certificates
-    from etcdpilot.pki.remedies import Issuer
+    from etcdpilot.pki.remedies import IssuedBy
 
     text = read(Path(signer.certificate))
     if text is None:
@@ -291,7 +291,7 @@ def look_at_signer(signer: Signer, now: datetime) -> SignerObservation:
     found = [
         finding
         for each in certificates
-        for finding in check_authority(each, signer.certificate, Issuer.USER, now)
+        for finding in check_authority(each, signer.certificate, IssuedBy.USER, now)
     ]
     return SignerObservation(own, (*key_findings(signer, own, read(Path(signer.key))), *found))
 

@@ -28,7 +28,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.observing.given_certificates import digests_of, read
-from etcdpilot.pki.remedies import Issuer
+from etcdpilot.pki.remedies import IssuedBy
 from etcdpilot.rendering.certificate_files import (
     certificate_files,
     client_authority,
@@ -48,8 +48,8 @@ class CertificateInput:
     shown: dict[tuple[str, str], str]  # member and purpose: fingerprint of what its listener shows
 
     @property
-    def issuer(self) -> Issuer:
-        return Issuer.of(self.wanted.tls.issuer.issues_here)
+    def issuer(self) -> IssuedBy:
+        return IssuedBy.of(self.wanted.tls.issuer.issues_here)
 
     def trusted(self, name: str) -> bytes:
         return "".join(each.certificate for each in self.recorded.trusted(name)).encode()

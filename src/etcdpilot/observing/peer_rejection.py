@@ -66,7 +66,7 @@ def wrong_with(
 ) -> Iterator[str]:
     from etcdpilot.pki.checks import CertificateContext, check_certificate
     from etcdpilot.pki.reading import chain, read_certificate
-    from etcdpilot.pki.remedies import Issuer
+    from etcdpilot.pki.remedies import IssuedBy
 
     if certificate is None or authority is None:
         return
@@ -80,7 +80,7 @@ def wrong_with(
     try:
         use = CertificateContext(
             "",
-            Issuer.UNKNOWN,
+            IssuedBy.UNKNOWN,
             purpose,
             addresses=addresses,
             sources=sources,

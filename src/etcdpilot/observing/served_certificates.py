@@ -56,7 +56,7 @@ def of_authorities(trusted: bytes, now: datetime) -> Iterator[Finding]:
     """Of the CA certificates that this client was given."""
     from etcdpilot.pki.checks import check_authority
     from etcdpilot.pki.reading import read_certificates
-    from etcdpilot.pki.remedies import Issuer
+    from etcdpilot.pki.remedies import IssuedBy
 
     try:
         authorities = read_certificates(trusted) if trusted else ()
@@ -64,7 +64,7 @@ def of_authorities(trusted: bytes, now: datetime) -> Iterator[Finding]:
         return
     for authority in authorities:
         subject = f"The CA certificate {authority.common_name}".rstrip()
-        for finding in check_authority(authority, "cluster", Issuer.OTHER, now):
+        for finding in check_authority(authority, "cluster", IssuedBy.OTHER, now):
             yield replace(finding, what=f"{subject} {finding.what}.")
 
 
@@ -102,7 +102,7 @@ def judged(
     from etcdpilot.pki.checks import CertificateContext, check_certificate
     from etcdpilot.pki.reading import chain as path_up
     from etcdpilot.pki.reading import read_certificate
-    from etcdpilot.pki.remedies import Issuer
+    from etcdpilot.pki.remedies import IssuedBy
 
     text = "".join(map(ssl.DER_cert_to_PEM_cert, chain)).encode()
     try:
@@ -111,7 +111,7 @@ def judged(
     except SpecError:
         return ()
     hosts = tuple(dict.fromkeys(MemberUrl.parse(url).host for url in urls))
-    use = CertificateContext(name, Issuer.OTHER, purpose, addresses=hosts, chain=way_up)
+    use = CertificateContext(name, IssuedBy.OTHER, purpose, addresses=hosts, chain=way_up)
     return tuple(
         in_words(finding, f"The certificate of its {PORTS[purpose]}")
         for finding in check_certificate(leaf, use, now)

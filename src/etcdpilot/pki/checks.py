@@ -21,7 +21,7 @@ from etcdpilot.model.certificates import (
     name_text,
 )
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.pki.remedies import APPLY, Issuer, issue_again, replace_authority
+from etcdpilot.pki.remedies import APPLY, IssuedBy, issue_again, replace_authority
 
 ANY_USAGE = "any"
 
@@ -31,7 +31,7 @@ class CertificateContext:
     """What a certificate is used for, and what is known about its surroundings."""
 
     where: str  # such as "etcd-0 /etc/etcd/tls/server.crt"
-    issuer: Issuer
+    issuer: IssuedBy
     purpose: Purpose | None = None  # None: any leaf, of which nothing more is known
     addresses: tuple[str, ...] = ()  # every name and address that others dial it by
     nearby: tuple[str, ...] = ()  # addresses for clients on the same machine, such as 127.0.0.1
@@ -54,7 +54,7 @@ def check_certificate(
 
 
 def check_authority(
-    authority: CertificateFacts, where: str, issuer: Issuer, now: datetime
+    authority: CertificateFacts, where: str, issuer: IssuedBy, now: datetime
 ) -> tuple[Finding, ...]:
     """Everything that is wrong with a CA certificate that is to be trusted."""
     use = CertificateContext(where, issuer)

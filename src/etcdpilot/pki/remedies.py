@@ -10,7 +10,7 @@ RENEW = Command("pki renew")
 APPLY = Command("apply")
 
 
-class Issuer(Enum):
+class IssuedBy(Enum):
     """Who issues the certificates of a cluster."""
 
     ETCDPILOT = "etcdpilot"
@@ -19,25 +19,25 @@ class Issuer(Enum):
     UNKNOWN = "unknown"
 
     @classmethod
-    def of(cls, issued_here: bool) -> Issuer:
+    def of(cls, issued_here: bool) -> IssuedBy:
         """For a cluster that etcdpilot manages."""
         return cls.ETCDPILOT if issued_here else cls.USER
 
 
-def issue_again(issuer: Issuer, what: str = "Issue it again", command: Command = RENEW) -> Advice:
+def issue_again(issuer: IssuedBy, what: str = "Issue it again", command: Command = RENEW) -> Advice:
     match issuer:
-        case Issuer.ETCDPILOT:
+        case IssuedBy.ETCDPILOT:
             return f"{what}: " + command
-        case Issuer.USER:
+        case IssuedBy.USER:
             return f"{what}, replace the old files, and run: " + APPLY
-        case Issuer.OTHER:
+        case IssuedBy.OTHER:
             return f"{what}, and replace the old files. No restart is needed."
-        case Issuer.UNKNOWN:
+        case IssuedBy.UNKNOWN:
             return f"{what}. If etcdpilot has issued it: " + command
 
 
-def replace_authority(issuer: Issuer, *, expired: bool) -> Advice:
-    if issuer in (Issuer.USER, Issuer.OTHER):
+def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice:
+    if issuer in (IssuedBy.USER, IssuedBy.OTHER):
         return (
             "Create a new authority. First let all members and clients trust both, then issue all certificates from the "
             "new one."
