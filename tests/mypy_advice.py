@@ -20,7 +20,7 @@ def is_advice(kind: Type) -> bool:
 
 
 def formatted(call: MethodContext | FunctionContext) -> Type:
-    """mypy reads an f-string as calls of `str.format`."""
+    """mypy reads an f-string as calls of `str.format`. `str(advice)` says that text is meant."""
     if any(is_advice(kind) for kinds in call.arg_types for kind in kinds):
         call.api.fail("Advice becomes text here: use +, Remedy(…) or say(…)", call.context)
     return call.default_return_type

@@ -14,6 +14,7 @@ from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.observing.external import endpoints_of, names_of
@@ -124,7 +125,7 @@ def test_members_with_the_same_name_are_shown_by_id() -> None:
 
 
 def test_a_refusal_for_an_external_cluster_suggests_commands_that_work() -> None:
-    assert for_external_cluster("Start it:\n    etcdpilot up") == (
+    assert for_external_cluster(Remedy("Start it:", Command("up"))) == (
         "Start it:\n    systemctl start etcd    # on their hosts"
     )
 

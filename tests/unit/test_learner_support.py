@@ -6,7 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.selection import Selection
 from etcdpilot.model.upgrade_first import UpgradeFirst
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.external_members import join_plan, replace_plan
@@ -51,13 +53,13 @@ def test_a_replacement_is_refused_before_the_old_member_is_removed():
 
 
 def test_advice_for_a_cluster_of_somebody_else_names_every_release_on_the_way():
-    first = UpgradeFirst(Version(3, 2, 21), managed=False, options="--endpoints URL")
-    advice = first.corrected("Replace it: `etcdpilot member replace c --host HOST`.")
-    assert advice.splitlines()[:4] == [
+    first = UpgradeFirst(Version(3, 2, 21), managed=False)
+    advice = first.corrected("Replace it: " + Command("member replace c --host HOST") + ".")
+    assert rendered(advice, Selection(endpoints="URL")).splitlines()[:4] == [
         "Replace it:",
         "    etcdpilot member remove c --endpoints URL",
         "    Upgrade etcd to 3.3, then to 3.4, one member at a time.",
         "    etcdpilot member add c HOST --endpoints URL",
     ]
     assert first.corrected(advice) == advice
-    assert first.corrected("etcdpilot apply") == "etcdpilot apply"
+    assert first.corrected(Remedy(Command("apply"))) == Remedy(Command("apply"))

@@ -19,13 +19,15 @@ from typing import Any
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import Client
 from etcdpilot.libs import pem
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.sentences import quoted
 
 SECONDS = 10.0
-ENABLE_V2 = (
-    "This kind of token can only be created in etcd 3.5 or older, with --enable-v2. The newer kind can be created in "
-    "any running etcd, and etcdpilot can use it for all releases:\n    etcdpilot discovery new --endpoints URL"
+ENABLE_V2 = Remedy(
+    "This kind of token can only be created in etcd 3.5 or older, with --enable-v2. The newer kind can be "
+    "created in any running etcd, and etcdpilot can use it for all releases:",
+    Command("discovery new --endpoints URL"),
 )
 PREFIX = "/_etcd/registry"  # of the v3 protocol, etcd's api `v3discovery`
 
@@ -150,14 +152,17 @@ def read_size(text: str, token: str) -> int:
 
 
 def no_token(token: str, why: str) -> Refused:
-    again = (
-        "Create a new token and write it into the cluster file:\n    etcdpilot discovery new --help"
+    again = Remedy(
+        "Create a new token and write it into the cluster file:", Command("discovery new --help")
     )
     return Refused("The discovery token cannot be used.", why=f"{token}: {why}.", remedy=again)
 
 
 def no_service(url: str, why: str) -> Refused:
-    serve = "Correct bootstrap.discovery.url, or run your own discovery service:\n    etcdpilot discovery serve"
+    serve = Remedy(
+        "Correct bootstrap.discovery.url, or run your own discovery service:",
+        Command("discovery serve"),
+    )
     return Refused("The discovery service cannot be used.", why=f"{url}: {why}.", remedy=serve)
 
 
@@ -166,8 +171,10 @@ def full(token: str, there: Registered) -> Refused:
     return Refused(
         "The discovery token has already been used.",
         why=f"{token} is for {there.size} members, and {others} have registered under it.",
-        remedy="Create a new token for a new cluster. To add a member to the cluster that used the token:\n"
-        "    etcdpilot member add NAME HOST",
+        remedy=Remedy(
+            "Create a new token for a new cluster. To add a member to the cluster that used the token:",
+            Command("member add NAME HOST"),
+        ),
     )
 
 
@@ -189,7 +196,7 @@ def ask(url: str, method: str, body: bytes, cacert: str | None) -> str:
             why=f"{url} answered: {' '.join(reason.split())}",
             remedy=ENABLE_V2
             if "/v2/keys" in url and isinstance(error, urllib.error.HTTPError) and error.code == 404
-            else "Check the service, or run your own:\n    etcdpilot discovery serve",
+            else Remedy("Check the service, or run your own:", Command("discovery serve")),
         ) from error
 
 

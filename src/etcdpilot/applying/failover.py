@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.consumers import read_settings_file, until_it_works
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.model.consumers import ConsumerSpec
 from etcdpilot.model.errors import HostFailed
@@ -95,7 +96,10 @@ async def resume(step: ResumeFailover, context: StepContext) -> AsyncIterator[st
                 program,
                 f"The automatic failover of {program} is still paused.",
                 why=why,
-                remedy="Start Patroni, then run the same command again. Or resume it by hand:\n    patronictl resume",
+                remedy=Remedy(
+                    "Start Patroni, then run the same command again. Or resume it by hand:",
+                    Command.shell("patronictl resume"),
+                ),
             )
 
 

@@ -33,6 +33,7 @@ from typing import Protocol
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.lock import STALE_SECONDS, Lock
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, HostFailed, LockLost, NotInCharge, Refused
 from etcdpilot.model.locks import (
     QUESTION,
@@ -56,7 +57,7 @@ ANSWER_SECONDS = (
 STOPPED = (
     "This command has lost its lock on the cluster and has stopped. Nothing was changed after that."
 )
-LOOK_FIRST = "To see what is left to do:\n    etcdpilot plan"
+LOOK_FIRST = Remedy("To see what is left to do:", Command("plan"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -287,7 +288,7 @@ class ClusterLock:
             remedy="Start those hosts, then run this again." + self._way_without(missing),
         )
 
-    def _way_without(self, missing: list[str]) -> str:
+    def _way_without(self, missing: list[str]) -> Advice:
         """How to go on if these machines never come back, where the cluster has no quorum without
         them."""
         gone = [name for name in sorted({*missing, *self._without}) if name in self._voters]
@@ -295,9 +296,9 @@ class ClusterLock:
             return f"\n{', '.join(missing)} did not join the cluster yet, and can also be removed from the cluster file."
         if not gone or len(self._voters) - len(gone) > len(self._voters) // 2:
             return ""
-        return (
-            "\nIf their machines are gone for good, rebuild the cluster from the data of the others:\n"
-            f"    etcdpilot recover quorum {' '.join(f'--lost {name}' for name in gone)}"
+        return Remedy(
+            "\nIf their machines are gone for good, rebuild the cluster from the data of the others:",
+            Command("recover quorum", again=True).option("--lost", *gone),
         )
 
 
@@ -353,8 +354,10 @@ def refuse_if_held(answers: Mapping[str, LockState], clock: Clock, *, expires: b
             raise NotInCharge(
                 "This machine does not manage the cluster any more.",
                 why=f"Another machine has taken over: {answer.by}.",
-                remedy="Work there. To manage the cluster from here again, take over in turn:\n"
-                "    etcdpilot state take-over",
+                remedy=Remedy(
+                    "Work there. To manage the cluster from here again, take over in turn:",
+                    Command("state take-over"),
+                ),
             )
     for name, answer in answers.items():
         if isinstance(answer, HeldBy):

@@ -17,6 +17,7 @@ from etcdpilot.etcd.cluster_connection import speaks_tls
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.member_steps import ProbePeer
@@ -188,6 +189,8 @@ def turned_away(way: Way, found: Handshake) -> HostFailed:
         way.of,
         f"{way.of} and {way.to} cannot connect to each other at {way.url}.",
         why=f"{way.of} reports: {found.outcome.value}{detail}.",
-        remedy="The cluster was not changed. Solve this and run this again. To see the certificates:\n"
-        "    etcdpilot pki status",
+        remedy=Remedy(
+            "The cluster was not changed. Solve this and run this again. To see the certificates:",
+            Command("pki status"),
+        ),
     )

@@ -16,6 +16,7 @@ from etcdpilot.applying.last_runs import record_configured_releases, record_next
 from etcdpilot.applying.waits import answers
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.libs import pem
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.files import FileToWrite
 from etcdpilot.model.versions import Version
@@ -85,11 +86,13 @@ async def roll_back(name: str, failed: ClusterFailed, context: StepContext) -> A
             f"{name} did not start with the new configuration. The previous one was restored, but "
             f"{name} does not start with it either.",
             why=f"{failed.why}\nWith the previous configuration: {again.why}",
-            remedy=failed.remedy,
+            remedy=failed.advice,
         ) from failed
     raise ClusterFailed(
         f"{name} did not start with the new configuration. The previous one was restored, and {name} answers again.",
         why=failed.why,
-        remedy="No other member was changed after it. Correct the cluster file, then check what would be done:\n"
-        "    etcdpilot plan",
+        remedy=Remedy(
+            "No other member was changed after it. Correct the cluster file, then check what would be done:",
+            Command("plan"),
+        ),
     ) from failed

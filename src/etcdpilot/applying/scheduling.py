@@ -19,6 +19,7 @@ from etcdpilot.applying.client_files import make_directory_for
 from etcdpilot.files.permissions import is_trusted
 from etcdpilot.files.sudo import existing_part
 from etcdpilot.files.writing import find_owner, write_private
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.releases.local_binaries import programs_on_path
 from etcdpilot.rendering.env_file import env_quoted
@@ -123,14 +124,13 @@ def require_systemd(command: str, *, on_hosts: bool = False) -> None:
     """`command`: the one that installs the timer. `on_hosts`: the hosts of the members can have
     timers instead."""
     if not has_systemd():
+        again = replace(Command.recorded(command), again=True)
+        members = Remedy("Or let the members take the backups:", again.plus("--on-members"))
         raise SpecError(
             "This machine does not run systemd, so a timer cannot be installed.",
             why=f"{BOOTED} is missing.",
-            remedy=f"Print a line for cron instead:\n    etcdpilot {command} --cron"
-            + (
-                f"\nOr let the members take the backups:\n    etcdpilot {command} --on-members"
-                if on_hosts
-                else ""
+            remedy=Remedy(
+                "Print a line for cron instead:", again.plus("--cron"), members if on_hosts else ""
             ),
         )
 

@@ -13,6 +13,7 @@ from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.errors import Compacted, Unavailable, UnknownOutcome
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import AlarmType, MemberStatus
 from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed
@@ -118,7 +119,7 @@ async def caught_up(name: str, context: StepContext) -> AsyncIterator[str]:
         return ClusterFailed(
             f"{name} does not catch up.",
             why=f"It is more than {LAGGING} entries behind after more than {PATIENCE:.0f} s.",
-            remedy="The remaining members were not changed. To see the state: etcdpilot status",
+            remedy="The remaining members were not changed. To see the state: " + Command("status"),
         )
 
     async for on in until(
@@ -140,9 +141,13 @@ def require_room(name: str, status: MemberStatus, quota: int) -> None:
         raise ClusterFailed(
             f"The database of {name} is still as large as its quota.",
             why=f"It has {status.db_size} bytes, {status.db_size_in_use} of them in use; the quota is {quota}.",
-            remedy="etcd still accepts deletes. Find what takes space, delete keys that are not needed, then run this again:\n"
-            "    etcdpilot backup show latest --sizes\n    etcdpilot ctl -- del --prefix KEYS\n"
-            "    etcdpilot recover nospace --keep-revisions 0",
+            remedy=Remedy(
+                "etcd still accepts deletes. Find what takes space, delete keys that are not needed, then run this "
+                "again:",
+                Command("backup show latest --sizes"),
+                Command("ctl -- del --prefix KEYS"),
+                Command("recover nospace --keep-revisions 0"),
+            ),
         )
 
 
@@ -163,6 +168,6 @@ async def prove_write(step: ProveWrite, context: StepContext) -> None:
     if failed := [proof for proof in found.proofs if not proof.holds]:
         raise ClusterFailed(
             "The cluster is not healthy yet.",
-            why="\n".join(f"{proof.title}: {proof.why}" for proof in failed),
+            why="\n".join(f"{proof.title}: " + str(proof.why) for proof in failed),
             remedy="Solve this, then run this again.",
         )

@@ -16,6 +16,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import MemberEntry, MemberStatus
 from etcdpilot.model.backups import LastBackup
 from etcdpilot.model.errors import ClusterFailed
@@ -58,11 +59,13 @@ async def require_no_alarm(context: StepContext) -> None:
     if raised := sorted(
         {alarm.type.value for alarm in await context.connection.client().maintenance.alarms()}
     ):
-        repair = "recover nospace" if "NOSPACE" in raised else "health"
+        repair = Command("recover nospace") if "NOSPACE" in raised else Command("health")
         raise ClusterFailed(
             "The members cannot be upgraded or downgraded while an alarm is raised.",
             why=f"{', '.join(raised)} is raised.",
-            remedy=f"Solve this first. Begin with:\n    etcdpilot {repair}\nThen run the same command again.",
+            remedy=Remedy(
+                "Solve this first. Begin with:", repair, "Then run the same command again."
+            ),
         )
 
 
@@ -79,8 +82,11 @@ async def check_member_tables(step: CheckStoredMembership, context: StepContext)
             raise ClusterFailed(
                 f"The disk of {name} has a different list of members than the cluster.",
                 why=f"{'; '.join(wrong)}. etcd 3.6 would use this wrong list.",
-                remedy="This etcd 3.5 corrects the list when it starts. Restart the member:\n"
-                f"    etcdpilot restart --member {name}\nThen run the same command again.",
+                remedy=Remedy(
+                    "This etcd 3.5 corrects the list when it starts. Restart the member:",
+                    Command("restart --member {}", name),
+                    "Then run the same command again.",
+                ),
             )
         await check_second_store(name, context)
 
@@ -98,9 +104,10 @@ async def check_second_store(name: str, context: StepContext) -> None:
         raise ClusterFailed(
             f"{name} still has data of the v2 API. etcd 3.6 would not start with it.",
             why=f"etcdutl: {found.value}.",
-            remedy="Delete the v2 keys while enable-v2 is on, with etcdctl 3.5 or older and ETCDCTL_API=2. Then "
-            "replace enable-v2 by snapshot-count: 1 in etcd.options, run `etcdpilot apply`, and write a few "
-            "keys. Remove snapshot-count, and run the same command again.",
+            remedy="Delete the v2 keys while enable-v2 is on, with etcdctl 3.5 or older and ETCDCTL_API=2. Then replace "
+            "enable-v2 by snapshot-count: 1 in etcd.options, run "
+            + Command("apply")
+            + ", and write a few keys. Remove snapshot-count, and run the same command again.",
         )
     raise ClusterFailed(
         f"Could not check whether {name} has data of the v2 API. etcd 3.6 would not start with it.",
@@ -234,7 +241,9 @@ async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> 
             raise ClusterFailed(
                 f"{listed(tuple(late))} did not save a raft snapshot.",
                 why=f"etcd saves one after snapshot-count entries. {written} were written since the last one.",
-                remedy="Lower snapshot-count in etcd.options and run: etcdpilot apply\nThen run this again.",
+                remedy="Lower snapshot-count in etcd.options and run: "
+                + Command("apply")
+                + "\nThen run this again.",
             )
         else:
             await context.clock.sleep(0.25)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
@@ -204,7 +205,9 @@ def require_one_cluster(
                 f"{name} belongs to another cluster.",
                 why=f"Its cluster ID is {as_hex(status.value.cluster_id)}. The ID of {context.wanted.name} is "
                 f"{context.recorded.cluster_id}.",
-                remedy="Stop it, and find out to which cluster its data belongs:\n    etcdpilot status",
+                remedy=Remedy(
+                    "Stop it, and find out to which cluster its data belongs:", Command("status")
+                ),
             )
     if not context.recorded.formed and membership_is_complete(observed, context):
         context.remember_formed()

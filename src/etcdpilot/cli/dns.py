@@ -12,6 +12,7 @@ import click
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.selecting import select_cluster, with_file, with_output
 from etcdpilot.console.text import clean, plural
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, Dns
 from etcdpilot.model.errors import SpecError
 
@@ -174,7 +175,10 @@ async def wait_for(chosen: SelectedCluster, spec: ClusterSpec, name: str, second
                 raise Refused(
                     f"The DNS records of {name} did not appear within {seconds:.0f} s.",
                     why="The resolvers that the members' hosts use do not return them.",
-                    remedy="Run the same command again when they are there. To see what is missing:\n    etcdpilot dns check",
+                    remedy=Remedy(
+                        "Run the same command again when they are there. To see what is missing:",
+                        Command("dns check"),
+                    ),
                 )
             await context.clock.sleep(0.5)
 

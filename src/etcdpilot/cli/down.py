@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Terminal, confirm_name
 from etcdpilot.console.selecting import (
@@ -16,7 +17,7 @@ from etcdpilot.console.selecting import (
     with_file,
     with_output,
 )
-from etcdpilot.console.suggestions import say
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused
 
 if TYPE_CHECKING:
@@ -63,8 +64,8 @@ def down(
         click.echo(json.dumps({"cluster": chosen.wanted.name, "stopped": bool(outcome.steps)}))
     elif outcome.steps:
         by_up = chosen.wanted.abilities.is_created_by_up
-        again = " ".join(["up", *([name] if name else [])]) if by_up else "apply"
-        say(f"The data is kept. To start the cluster again:  etcdpilot {again}")
+        again = Command("up {}", [name] if name else []) if by_up else Command("apply")
+        say("The data is kept. To start the cluster again:  " + again)
 
 
 def confirm_stop(context: ClusterContext, meant: str | None) -> None:

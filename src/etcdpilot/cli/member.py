@@ -11,6 +11,7 @@ import click
 
 from etcdpilot.cli.status import look_at_status
 from etcdpilot.console import documents, external_members
+from etcdpilot.console.advice import say
 from etcdpilot.console.changes import carry_out, confirm_removals
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.dialog import Terminal, confirm_steps, format_of
@@ -23,10 +24,10 @@ from etcdpilot.console.endpoints import (
 from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, DIFF, EVENTS, YES, waived
 from etcdpilot.console.selecting import SelectedCluster, require_records, with_file, with_output
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import columns
 from etcdpilot.files.reading import read_text
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, Discovery, Dns, MemberSpec
 from etcdpilot.model.errors import SpecError
 
@@ -228,9 +229,13 @@ def remove(
     question = confirm_removals((name,), yes=yes)
     carry_out(chosen, members.remove(name), question, format_of("", events=events))
     if old is not None and old.extra_names and not events:
-        names = " ".join(f"--extra-name {each}" for each in old.extra_names)
         say(
-            f"Its certificates had extra names. To add it again with them:\n    etcdpilot member add {name} {old.host} {names}"
+            Remedy(
+                "Its certificates had extra names. To add it again with them:",
+                Command("member add {} {}", name, old.host).option(
+                    "--extra-name", *old.extra_names
+                ),
+            )
         )
 
 
@@ -305,7 +310,7 @@ def update(
     if wanted is None:
         raise SpecError(
             "The new address is missing.",
-            remedy=f"Add it:\n    etcdpilot member update {name} HOST",
+            remedy=Remedy("Add it:", Command("member update {} HOST", name)),
         )
     if isinstance(chosen, ExternalCluster):
         external_members.update(chosen, name, wanted, yes=yes, events=events)
@@ -320,7 +325,9 @@ def update(
     ):
         raise SpecError(
             f"`member update` only changes the host of a member, but {wanted} has another port too.",
-            remedy=f"Write `peer-port: {port}` for {name} in {chosen.file}, and run:\n    etcdpilot apply",
+            remedy=Remedy(
+                f"Write `peer-port: {port}` for {name} in {chosen.file}, and run:", Command("apply")
+            ),
         )
     question = confirm_removals((), yes=yes)
     carry_out(chosen, members.move(name, new_host), question, format_of("", events=events))
@@ -367,7 +374,7 @@ def move_leader(
         if name is not None and name not in context.wanted.names:
             raise SpecError(
                 f"There is no member {name}.",
-                remedy="To see the members:\n    etcdpilot member list",
+                remedy=Remedy("To see the members:", Command("member list")),
             )
         return await operations.move_leader(context, name)
 

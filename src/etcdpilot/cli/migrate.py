@@ -8,29 +8,35 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.changes import carry_out
 from etcdpilot.console.dialog import confirm, confirm_steps, format_of, wait_for_answer
 from etcdpilot.console.options import DIFF, EVENTS, YES
 from etcdpilot.console.selecting import NoClusterFile, SelectedCluster, select_cluster, with_file
-from etcdpilot.console.suggestions import say
 from etcdpilot.files.writing import write_private
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import USUAL_NAME
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.adopting import AdoptionOptions
 
-BETWEEN = """\
-
-All new members vote. Programs need their client URLs before the old members leave. To print them:
-    etcdpilot env
-"""
-KUBEADM = """\
-
-kubeadm still expects etcd on its own nodes, and its next upgrade would point every kube-apiserver there again. Replace
-`etcd.local` by `etcd.external`, with the URLs and paths that the manifests of kube-apiserver contain now:
-    kubectl -n kube-system edit configmap kubeadm-config
-"""
+BETWEEN = (
+    Remedy(
+        "\nAll new members vote. Programs need their client URLs before the old members leave. To print them:",
+        Command("env"),
+    )
+    + "\n"
+)
+KUBEADM = (
+    Remedy(
+        "\nkubeadm still expects etcd on its own nodes, and its next upgrade would point every kube-apiserver there "
+        "again. Replace\n`etcd.local` by `etcd.external`, with the URLs and paths that the manifests of kube-apiserver "
+        "contain now:",
+        Command.shell("kubectl -n kube-system edit configmap kubeadm-config"),
+    )
+    + "\n"
+)
 
 
 @click.command()
@@ -92,7 +98,7 @@ def migrate(
     change = migrating.migration(to, None if yes else wait_for_clients)
     carry_out(chosen, change, confirm_steps(yes=yes), format_of("", events=events))
     if leaves_kubeadm:
-        click.echo(KUBEADM, err=True)
+        say(KUBEADM, err=True)
 
 
 async def wait_for_clients() -> None:

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import suggestions
-from etcdpilot.console.advice import shown
+from etcdpilot.console.advice import select, selection, shown
 from etcdpilot.console.backup_stores import Finder, is_path
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Question, Terminal, confirm, confirm_name, format_of
@@ -17,6 +16,7 @@ from etcdpilot.console.options import DIFF, EVENTS
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.restore_steps import PrepareData
 
@@ -156,7 +156,7 @@ async def restore_snapshot(
     from etcdpilot.state.restores import read_restore
     from etcdpilot.workflows.restore import SnapshotFile, SnapshotRestore, continued
 
-    state, selecting = StateFolder(chosen.state), [*suggestions.chosen]
+    state, selecting = StateFolder(chosen.state), selection()
     before = read_restore(state)
     if choice.snapshot_name is None:
         if before is not None and before.done:
@@ -182,7 +182,7 @@ async def restore_snapshot(
             )
             snapshot = SnapshotFile(found, name, terms, fetched=not is_file)
             # Messages are about this cluster again, not about the one that the backup is of.
-            suggestions.chosen[:] = selecting
+            select(selecting)
             await carry_out(
                 chosen, SnapshotRestore(snapshot, options).change, consent, events=events
             )
@@ -261,8 +261,12 @@ def after_text(chosen: SelectedCluster) -> str:
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
     lines += (clean(shown(each)) for each in programs or (others,))
     if chosen.wanted.auth is not None:
-        lines += [
-            "Its users and passwords are those of the backup. To correct them:",
-            "    etcdpilot apply",
-        ]
+        lines.append(
+            shown(
+                Remedy(
+                    "Its users and passwords are those of the backup. To correct them:",
+                    Command("apply"),
+                )
+            )
+        )
     return "\n".join(lines)

@@ -15,6 +15,7 @@ from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, with_endpoints
 from etcdpilot.console.selecting import SelectedCluster, with_file, with_output
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.kept_data import is_being_destroyed
@@ -44,7 +45,7 @@ def status(file: str | None, state: str | None, output: str, external: ExternalC
             and isinstance(chosen, SelectedCluster)
             and is_being_destroyed(chosen.state)
         ):
-            say("! Somebody has begun to destroy this cluster. To finish:  etcdpilot destroy")
+            say("! Somebody has begun to destroy this cluster. To finish:  " + Command("destroy"))
         else:
             say_what_to_do(found, chosen)
     sys.exit(0 if found.healthy else 1)

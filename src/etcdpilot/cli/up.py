@@ -12,6 +12,7 @@ import click
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.console import documents, plans, status, suggestions
+from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Format, Terminal, ignoring_closed_output
 from etcdpilot.console.options import EVENTS
@@ -21,12 +22,14 @@ from etcdpilot.console.selecting import (
     find_default,
     read,
     select_cluster,
+    select_file,
     with_file,
     with_output,
 )
 from etcdpilot.files.reading import folder_of
 from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import Directory
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
@@ -154,6 +157,7 @@ def local_cluster(
     etcd_text = "" if file.exists() else begin_local(file, requested.to_options(called))
     wanted, warnings = read(file)
     suggestions.remember(file, find_default(), None)
+    select_file(file, None)
     return SelectedCluster(file, wanted, folder, warnings), etcd_text
 
 
@@ -185,8 +189,10 @@ def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None
         raise SpecError(
             f"{wanted.name} exists already, with other settings than {conflicting}.",
             why=f"Its cluster file is {chosen.file}.",
-            remedy=f"Change that file and run etcdpilot apply, or create another cluster:\n"
-            f"    etcdpilot up {wanted.name}-2 {conflicting}",
+            remedy=Remedy(
+                "Change that file and run " + Command("apply") + ", or create another cluster:",
+                Command("up {}-2 {}", wanted.name, conflicting.split(" ", 1)),
+            ),
         )
 
 
@@ -222,16 +228,15 @@ class StartTerminal(Terminal):
 
 
 def what_next(chosen: SelectedCluster, outcome: Outcome) -> str:
-    call = suggestions.call()
     if outcome.remaining is not None and outcome.remaining.refusals:
         return "\n".join(plans.refusal_lines(outcome.remaining.refusals[0]))
     if outcome.remaining is not None and outcome.remaining.steps:
-        return (
-            f"The cluster file contains more changes. To see them and carry them out:  {call} apply"
-        )
+        return f"The cluster file contains more changes. To see them and carry them out:  {as_called(Command('apply'))}"
     rows = outcome.status.members if outcome.status is not None else ()
     if down := [row.name for row in rows if row.state == "down"]:
-        return f"{listed(tuple(down))} could not be started. To see why:  {call} plan"
+        return (
+            f"{listed(tuple(down))} could not be started. To see why:  {as_called(Command('plan'))}"
+        )
     if not outcome.steps:
         return f"Nothing to do: {chosen.wanted.name} is up and unchanged."
     return plans.first_commands(chosen.wanted)

@@ -11,6 +11,7 @@ from etcdpilot.console.changes import carry_out, confirm_removals
 from etcdpilot.console.dialog import format_of
 from etcdpilot.console.options import DIFF, EVENTS, YES
 from etcdpilot.console.selecting import select_cluster, with_file
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
@@ -65,13 +66,13 @@ def complete_release(text: str, wanted: ClusterSpec, directory: str | None) -> s
     lines = {f"{major}.{minor}": newest for (major, minor), newest in RECOMMENDED.items()}
     found = lines.get(text)
     if found is None:
-        newest = "\n".join(f"    etcdpilot upgrade {each}" for each in sorted(NEWEST))
+        newest = (Command("upgrade {}", each) for each in sorted(NEWEST))
         raise SpecError(
             f"{text!r} is not a known release of etcd." if text else "Name the release to install.",
             why=f"The cluster file of {wanted.name} has etcd {wanted.version}."
             if wanted.version
             else "",
-            remedy=f"These are the newest releases:\n{newest}",
+            remedy=Remedy("These are the newest releases:", *newest),
         )
     if directory is not None and (there := named(directory).version).line == found.line:
         return str(there)

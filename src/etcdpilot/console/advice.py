@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import click
@@ -54,6 +56,17 @@ def shown(advice: Advice | Command) -> str:
     if isinstance(advice, Command):
         return advice.line(selection())
     return completed(rendered(advice, selection()))
+
+
+def as_called(command: Command) -> str:
+    """With the path of etcdpilot if the shell does not find it, as after `make up`."""
+    import shutil  # most commands end without it
+
+    called, program = Path(sys.argv[0]), "etcdpilot"
+    if not shutil.which(program) and called.name == program and called.exists():
+        path, here = called.absolute(), Path.cwd()
+        program = str(path.relative_to(here) if path.is_relative_to(here) else path)
+    return command.line(replace(selection(), program=program))
 
 
 def say(advice: Advice, *, err: bool = False) -> None:

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import os
-import shlex
 import shutil
 import sys
 
 import click
 
 from etcdpilot.console.dialog import ask
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
 
 CHOICE = ("ETCDPILOT_FILE", "ETCDPILOT_STATE")  # variables that select the cluster
 
 
-def continue_as_root(instead: str = "", *, yes: bool = False) -> None:
+def continue_as_root(instead: Advice = "", *, yes: bool = False) -> None:
     """Return if this process is root. Otherwise ask whether sudo may run the same command, which
     then replaces this process. Raises Refused if not. `instead`: another possibility for the
     message."""
@@ -30,8 +30,7 @@ def continue_as_root(instead: str = "", *, yes: bool = False) -> None:
                 os.execvp("sudo", command)
     else:  # as sudo would tell root who has typed the command
         command = ["env", f"SUDO_UID={os.getuid()}", f"SUDO_GID={os.getgid()}", *command]
-    other = f"\n{instead}" if instead else ""
-    raise Refused(what, remedy=f"Run this as root:\n    {shlex.join(command)}{other}")
+    raise Refused(what, remedy=Remedy("Run this as root:", Command.shell("{}", command), instead))
 
 
 def own_call() -> list[str]:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import suggestions
+from etcdpilot.console.advice import as_called
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import (
     clean,
@@ -191,19 +191,21 @@ def refusal_lines(refusal: Refusal) -> list[str]:
 
 def first_commands(wanted: ClusterSpec) -> str:
     """What to type next when a cluster has started."""
-    call = suggestions.call()
+    client = as_called(Command("pki client NAME --out DIR"))
     lines = {
-        f"{call} kv put hello world": "write a key",
-        f"{call} health": "check the cluster",
-        f'eval "$({call} env)"': "set up this shell for etcdctl",
-        f"{call} pki client NAME --out DIR": "certificate for your own program",
+        as_called(Command("kv put hello world")): "write a key",
+        as_called(Command("health")): "check the cluster",
+        f'eval "$({as_called(Command("env"))})"': "set up this shell for etcdctl",
+        client: "certificate for your own program",
     }
     if wanted.abilities.is_created_by_up:
-        lines[f"{call} down"] = "stop it; the data stays"
+        lines[as_called(Command("down"))] = "stop it; the data stays"
     else:
-        lines[f"{call} upkeep install"] = "renew certificates and take backups automatically"
+        lines[as_called(Command("upkeep install"))] = (
+            "renew certificates and take backups automatically"
+        )
     if not wanted.issues_certificates:
-        del lines[f"{call} pki client NAME --out DIR"]
+        del lines[client]
     width = max(map(len, lines))
     if 8 + width + max(map(len, lines.values())) > terminal_width():
         pairs = (f"  {what}:\n    {line}" for line, what in lines.items())
@@ -222,7 +224,7 @@ def built_text(wanted: ClusterSpec, state: Path) -> str:
             wrapped("", "Keep a copy of this cluster's CA keys on another machine."),
             wrapped("", "Without them, no member can be added and no certificate renewed."),
             f"They are in {clean(str(state))}. To export them:",
-            f"    {suggestions.call()} state export FILE",
+            f"    {as_called(Command('state export FILE'))}",
         ]
     return "\n".join(lines)
 

@@ -45,7 +45,7 @@ def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             f"{mention(verb)} is not finished.",
             "It has stopped the old cluster, and has not seen the new one start yet.",
-            Remedy("Unless it still runs, continue it:", Command("{}", verb.split())),
+            Remedy("Unless it still runs, continue it:", Command.recorded(verb)),
         )
 
 

@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.cluster_state import (
     upgrade_first,
 )
 from etcdpilot.diagnosing.thresholds import UNFINISHED_UPGRADE
-from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.releases import ENDED, KNOWN_BAD, OLDEST_LINE, RECOMMENDED, flaws_of
@@ -86,7 +86,7 @@ def unsupported(evidence: ClusterEvidence) -> Iterator[Finding]:
                 f"etcd {version.major}.{version.minor} is no longer maintained.",
                 "Bugs and security holes are not fixed. It has no learners, so etcdpilot can neither add nor replace a "
                 "member. From 3.4 on, the v2 API is off unless enable-v2 is set.",
-                "\n".join(("Upgrade one minor release at a time:", *first.upgrade())),
+                Remedy("Upgrade one minor release at a time:", *first.upgrade()),
             )
 
 

@@ -9,6 +9,7 @@ import asyncssh
 
 from etcdpilot.hosts.host_keys import KeyChanged
 from etcdpilot.hosts.login import CONNECT_SECONDS, PASSPHRASE, SshLogin
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.locks import printable
 
@@ -29,27 +30,30 @@ def place(login: SshLogin) -> str:
     )
 
 
-def reason(login: SshLogin, error: BaseException) -> tuple[str, str]:
-    by_hand = f"To find out more: {ssh_line(login)}"
+def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
+    by_hand = "To find out more: " + ssh_line(login)
     match error:
         case KeyChanged():
             return (
                 f"Its host key differs from the one in {error}. It was reinstalled, or someone intercepts the connection.",
-                f"If it was reinstalled: ssh-keygen -R {known_name(login)}",
+                "If it was reinstalled: " + Command.shell("ssh-keygen -R {}", known_name(login)),
             )
         case asyncssh.HostKeyNotVerifiable():
             return (
                 "Its host key is not in known_hosts.",
-                f"Log in once by hand, compare the key and accept it:\n    {ssh_line(login)}\n"
-                "Or accept the keys of new hosts without a check: write `host-keys: accept-new` below hosts.ssh in the "
-                "cluster file, as `etcdpilot init --accept-new-host-keys` does.",
+                "Log in once by hand, compare the key and accept it:\n    "
+                + ssh_line(login)
+                + "\nOr accept the keys "
+                "of new hosts without a check: write `host-keys: accept-new` below hosts.ssh in the cluster "
+                "file, as " + Command("init --accept-new-host-keys") + " does.",
             )
         case asyncssh.PermissionDenied():
             return (
                 "It accepted none of the SSH keys that were offered.",
                 "Name the private key: write `identity: PATH` below hosts.ssh in the cluster file, as "
-                "`etcdpilot init --identity PATH` does. If the login name is wrong, correct hosts.ssh.user.\n"
-                f"A key with a passphrase is used through the agent (ssh-add), or with ${PASSPHRASE}.\n{by_hand}",
+                + Command("init --identity PATH")
+                + " does. If the login name is wrong, correct hosts.ssh.user.\nA key with a passphrase is used "
+                f"through the agent (ssh-add), or with ${PASSPHRASE}.\n" + by_hand,
             )
         case asyncssh.KeyImportError() | asyncssh.KeyEncryptionError():
             return (
@@ -71,7 +75,7 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, str]:
         case TimeoutError():
             return (
                 f"It did not answer within {CONNECT_SECONDS} s.",
-                f"Check that the host runs, and that its SSH port is open. {by_hand}",
+                "Check that the host runs, and that its SSH port is open. " + by_hand,
             )
         case asyncssh.Error():
             # Anybody on the way can answer this text. With line breaks, it could look like advice.
@@ -84,12 +88,10 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, str]:
             return f"{error}.", by_hand
 
 
-def ssh_line(login: SshLogin) -> str:
-    words = ["ssh"]
-    words += ["-p", str(login.port)] if login.port not in (0, 22) else []
-    words += ["-i", login.identity] if login.identity else []
-    words += ["-J", login.jump] if login.jump else []
-    return " ".join((*words, f"{login.user}@{login.host}" if login.user else login.host, "true"))
+def ssh_line(login: SshLogin) -> Command:
+    ssh = Command.shell("ssh").option("-p", None if login.port in (0, 22) else login.port)
+    ssh = ssh.option("-i", login.identity).option("-J", login.jump)
+    return ssh.plus("{} true", f"{login.user}@{login.host}" if login.user else login.host)
 
 
 def known_name(login: SshLogin) -> str:

@@ -13,7 +13,7 @@ from etcdpilot.hosts.connection_errors import REACHING, unreachable
 from etcdpilot.hosts.lock import CHECK, LOST, NO_CHECK, Lock
 from etcdpilot.hosts.login import SshLogin, log_in
 from etcdpilot.hosts.preopened_shell import PreopenedShell, Process, script_line, waiting_shell
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, LockLost
 from etcdpilot.model.locks import printable
 
@@ -285,11 +285,11 @@ def lock_lost_on(name: str, owner: str) -> LockLost:
     return LockLost(
         "This command has lost its lock on the cluster and has stopped. Nothing was changed after that.",
         why=why,
-        remedy="See what is left to do:\n    etcdpilot plan",
+        remedy=Remedy("See what is left to do:", Command("plan")),
     )
 
 
-def explained(output: str, user: str) -> tuple[str, str]:
+def explained(output: str, user: str) -> tuple[str, Advice]:
     """Why a script failed, from its output, and what to do. Lines of the host are marked, so that
     they do not look like advice of etcdpilot."""
     last = "\n".join(f"> {line}" for line in output.splitlines()[-6:])
@@ -297,8 +297,13 @@ def explained(output: str, user: str) -> tuple[str, str]:
     if "sudo: a password is required" in output or "sudo: a terminal is required" in output:
         return (
             f"{who} may not become root without a password.",
-            "Log in as root. Or allow it, as root on the host:\n"
-            f"    echo '{user or 'USER'} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/etcdpilot",
+            Remedy(
+                "Log in as root. Or allow it, as root on the host:",
+                Command.shell(
+                    "echo {} > /etc/sudoers.d/etcdpilot",
+                    f"{user or 'USER'} ALL=(ALL) NOPASSWD: ALL",
+                ),
+            ),
         )
     if "sudo: not found" in output or "exec: sudo:" in output:
         return (

@@ -57,11 +57,11 @@ class Command:
     ours: bool = True  # False: the first word is another program
     again: bool = False  # if the user has just run this verb, what they gave is repeated
     selects: bool = True  # False: it needs no cluster, such as for a backup in a file
+    final: bool = False  # it fits the release of this cluster: see `model/upgrade_first.py`
 
     def __init__(self, template: str = "", /, *values: object, **fields: Any) -> None:
         words = tuple(words_of(template, values))
-        usual = {"words": words, "remark": "", "ours": True, "again": False, "selects": True}
-        for name, value in (usual | fields).items():
+        for name, value in (self.__defaults__ | {"words": words} | fields).items():  # type: ignore[attr-defined]
             object.__setattr__(self, name, value)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -71,6 +71,11 @@ class Command:
     def shell(cls, template: str, /, *values: object, remark: str = "") -> Command:
         """A command of another program: `Command.shell("systemctl start {}", unit)`."""
         return cls(template, *values, remark=remark, ours=False)
+
+    @classmethod
+    def recorded(cls, words: str) -> Command:
+        """A command as records name it, such as `member replace etcd-1`."""
+        return cls(words=tuple(words.split()))
 
     def plus(self, template: str, /, *values: object) -> Command:
         return replace(self, words=(*self.words, *words_of(template, values)))

@@ -30,7 +30,7 @@ class EtcdpilotError(Exception):
         return str(self.advice)
 
     @remedy.setter
-    def remedy(self, text: str) -> None:
+    def remedy(self, text: Advice) -> None:
         self.advice = cleaned(text)
 
     @property

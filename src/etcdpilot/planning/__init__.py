@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.files import Files
 from etcdpilot.model.member_refs import MemberRole, role_of
@@ -255,7 +255,7 @@ def learner_refusals(observed: Observation) -> Iterator[Refusal]:
         yield Refusal(
             f"{name} is joining the cluster and does not vote yet.",
             "It copies the data from the other members, so they are not restarted now.",
-            "Let it finish first:\n    etcdpilot apply",
+            Remedy("Let it finish first:", Command("apply")),
             "I23",
         )
 
@@ -275,9 +275,9 @@ def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
     else:
         why = f"{leader} is the only voter that answers."
     if any(state is MemberState.DOWN for _, state in inputs.observed.membership.states):
-        remedy = "Start the members that are down:\n    etcdpilot up"
+        remedy = Remedy("Start the members that are down:", Command("up"))
     else:
-        remedy = "See the state of every member:\n    etcdpilot status"
+        remedy = Remedy("See the state of every member:", Command("status"))
     refusal = Refusal("The leadership cannot be moved.", why, remedy, "I9")
     return plan_of(inputs, refusals=[refusal], without=NO_HOST_CHANGES)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.knowledge import Absent
 from etcdpilot.model.observation import HostObservation
@@ -49,7 +50,10 @@ def not_taken_over(name: str, why: str) -> Refusal:
     return Refusal(
         f"etcdpilot has not installed its own files for {name} yet.",
         why,
-        "Restart the members. etcdpilot installs its files when it restarts them:\n    etcdpilot restart",
+        Remedy(
+            "Restart the members. etcdpilot installs its files when it restarts them:",
+            Command("restart"),
+        ),
     )
 
 
@@ -87,6 +91,6 @@ def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Itera
             yield Refusal(
                 f"{listed(tuple(sorted(changed)))} cannot be changed by etcdpilot.",
                 "The kubelet starts this member as a static pod.",
-                "Move the cluster to other hosts:\n    etcdpilot migrate --to HOST …",
+                Remedy("Move the cluster to other hosts:", Command("migrate --to HOST …")),
             )
             return

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.consumer_steps import UpdateConsumer
 from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec, Program
 from etcdpilot.model.files import AuthorityBundle, FileSpec
@@ -213,11 +214,15 @@ def stranded_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
             and named_paths(consumer, observed.files)[:1] in ((), (access.ca,))
         ):
             continue
-        for why in settings_warnings(consumer, observed, inputs):
+        for warning in settings_warnings(consumer, observed, inputs):
             yield Refusal(
                 f"{consumer.title} must first use {access.ca}, so the certificate authorities are not replaced now.",
-                why,
-                "Update the program, and do what the warnings of this command say:\n    etcdpilot apply",
+                "It would lose its access to the cluster.",
+                Remedy(
+                    warning,
+                    "Update the program, and do what the warnings of this command say:",
+                    Command("apply"),
+                ),
                 "I28",
             )
 
@@ -225,17 +230,21 @@ def stranded_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
 # What the user should know
 
 
-def consumer_warnings(inputs: PlanningInput) -> Iterator[str]:
+def consumer_warnings(inputs: PlanningInput) -> Iterator[Advice]:
     for title, found in inputs.observed.consumers:
         if isinstance(found, Unknown):
-            yield f"{title} keeps its present settings: {found.why} Run `etcdpilot apply` again when it can be reached."
+            yield (
+                f"{title} keeps its present settings: {found.why} Run "
+                + Command("apply")
+                + " again when it can be reached."
+            )
     for consumer, observed in reachable(inputs):
         yield from settings_warnings(consumer, observed, inputs)
 
 
 def settings_warnings(
     consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
-) -> Iterator[str]:
+) -> Iterator[Advice]:
     access = access_of(consumer, observed, inputs.wanted, inputs.recorded)
     text = text_of_settings(consumer, observed)
     usual = default_paths(consumer)[0]
@@ -246,7 +255,9 @@ def settings_warnings(
         )
     if text is None:
         if consumer.file:
-            yield f"{consumer.title} has no {consumer.file} yet. Its settings: etcdpilot env --for {consumer.program.value}"
+            yield f"{consumer.title} has no {consumer.file} yet. Its settings: " + Command(
+                "env --for {}", consumer.program.value
+            )
         return
     try:
         changed = new_settings(consumer, observed.template, text, access) != text
@@ -255,8 +266,13 @@ def settings_warnings(
         return
     if changed and needs_restart(consumer, observed, access):
         yield (
-            f"{consumer.title} uses the new paths of its certificates only after a restart. To restart it without stopping "
-            "PostgreSQL: patronictl pause --wait, then systemctl restart patroni, then patronictl resume"
+            f"{consumer.title} uses the new paths of its certificates only after a restart. To restart it "
+            "without stopping PostgreSQL: "
+            + Command.shell("patronictl pause --wait")
+            + ", then "
+            + Command.shell("systemctl restart patroni")
+            + ", then "
+            + Command.shell("patronictl resume")
         )
 
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name, retired
@@ -83,8 +83,11 @@ def begins_again(names: tuple[str, ...], kind: HostKind) -> Refusal:
     return Refusal(
         f"{listed(names)} {has} data from an earlier first start, which had other peer URLs or another token.",
         "etcd computes the IDs of the cluster and its members from them, so this data does not fit the cluster file.",
-        "Write the old ones in the cluster file again. Or begin again without this data:\n"
-        f"    etcdpilot destroy\n    etcdpilot {'up' if kind is HostKind.LOCAL else 'apply'}",
+        Remedy(
+            "Write the old ones in the cluster file again. Or begin again without this data:",
+            Command("destroy"),
+            Command("up") if kind is HostKind.LOCAL else Command("apply"),
+        ),
         "I7",
         members=names,
     )
@@ -94,7 +97,8 @@ def foreign(member: MemberSpec) -> Refusal:
     return Refusal(
         f"{member.paths.data} of {member.name} contains files that do not belong to etcd.",
         "A data directory must only contain the data of one member.",
-        f"Set another directory in paths.data of {member.name}. Or, if the files are not needed, {renamed(member)}",
+        f"Set another directory in paths.data of {member.name}. Or, if the files are not needed, "
+        + renamed(member),
         "I7",
         members=(member.name,),
     )
@@ -105,17 +109,21 @@ def of_somebody(member: MemberSpec, host: HostObservation) -> Refusal:
     return Refusal(
         f"The data directory of {member.name} contains the data of another cluster: {member.paths.data}.",
         f"{whose}A member that starts with it would serve the keys of that cluster.",
-        "If it belongs to this cluster, but its state directory was lost, import your copy of the state directory:\n"
-        f"    etcdpilot state import FILE\nIf the data is not needed, {renamed(member)}",
+        Remedy(
+            "If it belongs to this cluster, but its state directory was lost, import your copy of the state "
+            "directory:",
+            Command("state import FILE"),
+            "If the data is not needed, " + renamed(member),
+        ),
         "I7",
         members=(member.name,),
     )
 
 
-def renamed(member: MemberSpec) -> str:
+def renamed(member: MemberSpec) -> Advice:
     """The command that renames the present data."""
-    old, new = shlex.quote(member.paths.data), shlex.quote(f"{member.paths.data}.old")
-    return f"rename the directory on {member.host}:\n    mv -T {old} {new}"
+    old, new = member.paths.data, f"{member.paths.data}.old"
+    return Remedy(f"rename the directory on {member.host}:", Command.shell("mv -T {} {}", old, new))
 
 
 def lost_data(inputs: PlanningInput) -> dict[str, str]:
@@ -190,13 +198,19 @@ def lost_refusal(
     member: MemberSpec, what: str, observed: Observation, *, going_back: bool
 ) -> Refusal:
     """During a downgrade no member can join, so a lost one cannot be replaced at once."""
-    remedy = f"Replace the member. It copies the data from the others:\n    etcdpilot member replace {member.name}"
+    remedy = Remedy(
+        "Replace the member. It copies the data from the others:",
+        Command("member replace {}", member.name),
+    )
     if going_back:
-        remedy = (
-            "Remove the member. The others keep the data. Add it again after the downgrade:\n"
-            f"    etcdpilot member remove {member.name}"
+        remedy = Remedy(
+            "Remove the member. The others keep the data. Add it again after the downgrade:",
+            Command("member remove {}", member.name),
         )
-    recover = "Too few members still have their data. Continue with what is left:\n    etcdpilot recover quorum"
+    recover = Remedy(
+        "Too few members still have their data. Continue with what is left:",
+        Command("recover quorum"),
+    )
     return Refusal(
         f"The data of {member.name} in {member.paths.data} is {what}.",
         "If it started without its data, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
@@ -206,7 +220,7 @@ def lost_refusal(
     )
 
 
-def lost_warnings(inputs: PlanningInput) -> Iterator[str]:
+def lost_warnings(inputs: PlanningInput) -> Iterator[Advice]:
     """About members that stay stopped while the others start."""
     lost = lost_data(inputs)
     staying = {name: what for name, what in lost.items() if name in inputs.wanted.names}
@@ -214,10 +228,10 @@ def lost_warnings(inputs: PlanningInput) -> Iterator[str]:
         return
     enough = comes_up_without(lost, inputs.observed)
     for name, what in staying.items():
-        remedy = f"Replace it:\n    etcdpilot member replace {name}"
+        remedy = Remedy("Replace it:", Command("member replace {}", name))
         if not enough:
-            remedy = "If the cluster does not start without it:\n    etcdpilot recover quorum"
-        yield f"The data of {name} is {what}, so it is not started. {remedy}"
+            remedy = Remedy("If the cluster does not start without it:", Command("recover quorum"))
+        yield f"The data of {name} is {what}, so it is not started. " + remedy
 
 
 # Data that is in another directory than the cluster file says is moved before the member starts.
@@ -273,7 +287,7 @@ def occupied_directory_refusals(wanted: ClusterSpec, observed: Observation) -> I
                 f"{member.name} has its data in {place} now. It would be moved to {member.paths.data}, because the "
                 "cluster file names this directory.",
                 f"Set another directory in paths.data. Or, if you do not need the data in {member.paths.data}, "
-                f"{renamed(member)}",
+                + renamed(member),
                 "I7",
                 members=(member.name,),
             )

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import assert_never
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.files import InstalledFile
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -142,7 +143,7 @@ def refused(
             yield Refusal(
                 f"{member.host} belongs to another cluster that is also called {wanted.name}.",
                 f"Its token differs from the one in the state directory. Its ID is {marker.cluster_id or 'not known yet'}.",
-                "Use the state directory of that cluster:\n    etcdpilot destroy --state DIR",
+                Remedy("Use the state directory of that cluster:", Command("destroy --state DIR")),
                 "I24",
             )
         if is_untouched(wanted, host):
@@ -177,18 +178,26 @@ def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -
         if not inputs.recorded.formed:  # the state directory, which knows the members, is missing
             of_the_cluster |= dict(host.marker.value.member_ids).keys()
     if missing := sorted(of_the_cluster - wanted.names):
-        units = listed(tuple(sorted({member.service.unit for member in machines})))
+        units = sorted({member.service.unit for member in machines})
         former = (
             ""
             if inputs.recorded.formed or wanted.kind is HostKind.LOCAL
-            else "\nIf the member that runs there was removed from the cluster before, stop it on its host:\n"
-            f"    systemctl disable --now {units}\nThen run this again."
+            else Remedy(
+                "If the member that runs there was removed from the cluster before, stop it on its host:",
+                Command.shell("systemctl disable --now {}", units),
+                "Then run this again.",
+            )
         )
         yield Refusal(
             f"The running cluster {wanted.name} has members that the cluster file lacks: {listed(tuple(missing))}.",
             "Perhaps only a part of a running cluster would be stopped. Nothing was changed.",
-            "To stop all of it, use the cluster file that contains every member:\n    etcdpilot destroy -f FILE\n"
-            f"To remove a single member, use that file too:\n    etcdpilot member remove NAME -f FILE{former}",
+            Remedy(
+                "To stop all of it, use the cluster file that contains every member:",
+                Command("destroy -f FILE"),
+                "To remove a single member, use that file too:",
+                Command("member remove NAME -f FILE"),
+                former,
+            ),
             "I2",
         )
 

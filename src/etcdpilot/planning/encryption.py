@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from enum import Enum
 
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec, TlsMode
 from etcdpilot.model.files import Files, Text
 from etcdpilot.model.plans import PlanningInput, Refusal
@@ -132,16 +133,21 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             f"The cluster cannot change to {towards} while {', '.join(joining)} joins.",
             "A member that joins must reach all others at once, but during the change some use http and some https.",
-            "Add it again after this change. Remove it first, also if it replaces a member that is gone for good:\n"
-            f"    etcdpilot member remove {joining[0]}",
+            Remedy(
+                "Add it again after this change. Remove it first, also if it replaces a member that is gone for good:",
+                Command("member remove {}", joining[0]),
+            ),
             "I4",
         )
     if data_elsewhere(inputs.wanted, inputs.observed):
         yield Refusal(
             f"The cluster cannot change to {towards} while data moves to another directory.",
             "Each member would need both changes at once.",
-            "Make the two changes one after the other. Undo the change of paths.data or of tls.mode, and run:\n"
-            "    etcdpilot apply\nThen make this change again, and repeat the command.",
+            Remedy(
+                "Make the two changes one after the other. Undo the change of paths.data or of tls.mode, and run:",
+                Command("apply"),
+                "Then make this change again, and repeat the command.",
+            ),
             "I4",
         )
     away = sorted((observed.voters & names) - inputs.observed.reachable.keys())
@@ -149,13 +155,16 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             f"The cluster cannot change to {towards} while {', '.join(away)} cannot be reached.",
             "A member that cannot be reached would keep the old URL scheme, and could not talk to its peers.",
-            "Make its host reachable, and run this again. If the machine is gone for good, remove the member, and add a new "
-            f"one after this change:\n    etcdpilot member remove {away[0]}",
+            Remedy(
+                "Make its host reachable, and run this again. If the machine is gone for good, remove the member, "
+                "and add a new one after this change:",
+                Command("member remove {}", away[0]),
+            ),
             "I4",
         )
 
 
-def tls_migration_warnings(inputs: PlanningInput) -> Iterator[str]:
+def tls_migration_warnings(inputs: PlanningInput) -> Iterator[Advice]:
     if not needs_tls_migration(inputs):
         return
     old, new = ("http", "https") if inputs.wanted.encrypted else ("https", "http")
@@ -165,8 +174,8 @@ def tls_migration_warnings(inputs: PlanningInput) -> Iterator[str]:
     )
     if inputs.wanted.encrypted:
         yield (
-            "Clients need certificates, too. If they have none yet, answer no, and create them before you go on:\n"
-            "      etcdpilot pki client NAME --out DIR"
+            "Clients need certificates, too. If they have none yet, answer no, and create them before you go "
+            "on:\n      " + Command("pki client NAME --out DIR")
             if inputs.wanted.tls.issuer.issues_here
             else "Clients need certificates of your authority, too."
         )

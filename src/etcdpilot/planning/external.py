@@ -3,29 +3,32 @@ hosts."""
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans import Plan
 
-# Commands in refusals, as patterns, and what does the same for an external cluster.
-COMMANDS = {
-    "etcdpilot up": "systemctl start etcd    # on their hosts",
-    "etcdpilot apply": "etcdpilot member promote",
-    r"etcdpilot ctl -- (.*)": r"etcdctl \1",
-    "etcdpilot recover quorum": "etcdutl snapshot restore SNAPSHOT    # on the hosts of a new cluster",
+# What does the same for an external cluster.
+INSTEAD = {
+    Command("up"): Command.shell("systemctl start etcd", remark="# on their hosts"),
+    Command("apply"): Command("member promote"),
+    Command("recover quorum"): Command.shell(
+        "etcdutl snapshot restore SNAPSHOT", remark="# on the hosts of a new cluster"
+    ),
 }
 
 
 def without_hosts(plan: Plan) -> Plan:
-    refusals = (
-        replace(each, remedy=for_external_cluster(str(each.remedy))) for each in plan.refusals
-    )
+    refusals = (replace(each, remedy=for_external_cluster(each.remedy)) for each in plan.refusals)
     return replace(plan, refusals=tuple(refusals))
 
 
-def for_external_cluster(remedy: str) -> str:
+def for_external_cluster(remedy: Advice) -> Remedy:
     """The same advice, with commands for external clusters."""
-    for command, instead in COMMANDS.items():
-        remedy = re.sub(f"^    {command}$", f"    {instead}", remedy, flags=re.MULTILINE)
-    return remedy
+
+    def instead(command: Command) -> Command:
+        if command.verb == "ctl":
+            return Command.shell("etcdctl {}", command.arguments[1:])
+        return INSTEAD.get(command, command)
+
+    return Remedy(remedy).replacing(instead)

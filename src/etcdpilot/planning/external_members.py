@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec, RosterEntry
 from etcdpilot.model.external import external_member
 from etcdpilot.model.member_steps import AddLearner, PromoteLearner, RemoveMember, UpdateMember
@@ -67,7 +68,7 @@ def promote_plan(inputs: PlanningInput) -> Plan:
     refusal = Refusal(
         f"{waiting[0]} is registered as a member, but it does not run.",
         "It gets its vote when it runs and has caught up.",
-        f"Start it on its host, or remove it:\n    etcdpilot member remove {waiting[0]}",
+        Remedy("Start it on its host, or remove it:", Command("member remove {}", waiting[0])),
         "I5",
     )
     return plan_of(inputs, steps, [refusal])
@@ -111,7 +112,7 @@ def move_refusals(inputs: PlanningInput, name: str) -> Iterator[Refusal]:
             f"{name} is a learner, and its address cannot be changed now.",
             "Some releases of etcd make a learner a voter at once when its address changes, even if it has not "
             "copied all data.",
-            "Promote it first:\n    etcdpilot member promote",
+            Remedy("Promote it first:", Command("member promote")),
             "I23",
         )
     elif states.quorum.voters > 2 and not meanwhile.holds:
@@ -137,6 +138,9 @@ def unhealthy_refusals(steps: Iterable[PlannedStep]) -> Iterator[Refusal]:
             yield Refusal(
                 f"{each.step.member} cannot be added now.",
                 f"{down[0]} is down, and etcd accepts a new member only while all others answer.",
-                f"Start {down[0]} on its host, or replace it:\n    etcdpilot member replace {down[0]}",
+                Remedy(
+                    f"Start {down[0]} on its host, or replace it:",
+                    Command("member replace {}", down[0]),
+                ),
                 "I4",
             )

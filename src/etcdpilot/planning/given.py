@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 from etcdpilot.libs.pem import mentions_key
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.files import InstalledFile, ProvidedFile
 from etcdpilot.model.findings import Finding, Severity
@@ -97,7 +98,7 @@ def signer_refusals(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Re
         )
 
 
-def signer_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[str]:
+def signer_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Advice]:
     observed, kept = recorded.given.signer, recorded.authority(client_authority(wanted))
     if observed is None:
         return
@@ -108,8 +109,8 @@ def signer_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[st
         return
     if observed.facts.public_key != kept.facts.public_key:
         yield (
-            "tls.signer names another authority than the one that signs for this cluster. The old one is used until you "
-            "replace it with: etcdpilot pki rotate-ca"
+            "tls.signer names another authority than the one that signs for this cluster. The old one is used "
+            "until you replace it with: " + Command("pki rotate-ca")
         )
 
 
@@ -141,7 +142,7 @@ def no_other_signer(wanted: ClusterSpec, recorded: RecordedState) -> Refusal | N
     return None
 
 
-def given_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[str]:
+def given_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Advice]:
     """About problems that do not stop anything now."""
     yield from signer_warnings(wanted, recorded)
     for finding in recorded.given.authorities:
@@ -176,8 +177,11 @@ def nothing_imported() -> Refusal:
     return Refusal(
         "There are no certificates yet.",
         "The cluster file contains `certificates: requested`, but no certificates were imported.",
-        "Have the requests signed, then import the certificates:\n    etcdpilot pki request\n"
-        "    etcdpilot pki import --ca CA.crt FILES…",
+        Remedy(
+            "Have the requests signed, then import the certificates:",
+            Command("pki request"),
+            Command("pki import --ca CA.crt FILES…"),
+        ),
     )
 
 
@@ -205,15 +209,18 @@ def crossing(breaks: tuple[Finding, ...], *, answers: bool) -> Refusal:
         return Refusal(
             "No member answers, and these certificates are signed by another authority than the one that the members trust.",
             f"etcd reads authorities only when it starts. {reasons[0].upper()}{reasons[1:]}. {UNTOUCHED}",
-            "Stop all members and start them with the new files. Their data is kept:\n"
-            "    etcdpilot down\n    etcdpilot apply",
+            Remedy(
+                "Stop all members and start them with the new files. Their data is kept:",
+                Command("down"),
+                Command("apply"),
+            ),
             "I13",
         )
     return Refusal(
         "Members would stop trusting each other while these certificates are installed.",
         f"{breaks[0].why} {reasons[0].upper()}{reasons[1:]}. {UNTOUCHED}",
-        "Replace an authority in three steps, each followed by `etcdpilot apply`: first install a file with the old and\n"
-        "the new authority; then the new certificates; then the new authority alone.",
+        f"Replace an authority in three steps, each followed by {mention('apply')}: first install a file with "
+        "the old and\nthe new authority; then the new certificates; then the new authority alone.",
         "I13",
     )
 
@@ -230,19 +237,20 @@ def subject(pair: GivenPair, finding: Finding) -> str:
     )
 
 
-def remedy(pair: GivenPair, given: GivenFiles) -> str:
+def remedy(pair: GivenPair, given: GivenFiles) -> Advice:
     for_hosts = f" for {', '.join(pair.hosts)}" if pair.hosts else ""
     if given.imported:
-        return (
-            f"Have its request signed{for_hosts}, then import it:\n    etcdpilot pki request {pair.owner}\n"
-            "    etcdpilot pki import FILE"
+        return Remedy(
+            f"Have its request signed{for_hosts}, then import it:",
+            Command("pki request {}", pair.owner),
+            Command("pki import FILE"),
         )
     return f"Have it issued again{for_hosts}, with its key beside it, and run this again."
 
 
-def remedy_for_authority(given: GivenFiles) -> str:
+def remedy_for_authority(given: GivenFiles) -> Advice:
     if given.imported:
-        return "Import the authority that signed:\n    etcdpilot pki import --ca CA.crt"
+        return Remedy("Import the authority that signed:", Command("pki import --ca CA.crt"))
     return "Write the path of the authority that signed them into client-ca or peer-ca below tls.given, and run this again."
 
 

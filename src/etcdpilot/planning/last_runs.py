@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.etcd_options import available, option, translated
 from etcdpilot.model.files import FileSpec
@@ -127,8 +128,12 @@ def missing_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"{name} last ran etcd {run.release}, which is not in {run.programs or 'its directory'} any more.",
                 f"It must start once more with that release before it is upgraded to {inputs.wanted.version}.",
-                f"Go back to etcd {run.release}:\n    etcdpilot upgrade {run.release}\nThen upgrade:\n"
-                f"    etcdpilot upgrade {inputs.wanted.version}",
+                Remedy(
+                    f"Go back to etcd {run.release}:",
+                    Command("upgrade {}", run.release),
+                    "Then upgrade:",
+                    Command("upgrade {}", inputs.wanted.version),
+                ),
                 "I19",
                 members=(name,),
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.learners import ADDS_A_VOTER, FIRST_WITH_LEARNERS, without_learners
 from etcdpilot.model.member_refs import plain_name, retired
@@ -43,8 +44,10 @@ def learner_support_refusals(inputs: PlanningInput, due: Sequence[Step]) -> Iter
         yield Refusal(
             f"Cannot add {listed(joining)}: the etcd release of {listed(unknown)} is unknown.",
             ADDS_A_VOTER,
-            "All members must answer, and run etcd 3.4 or newer. To see which do not:\n"
-            "    etcdpilot status",
+            Remedy(
+                "All members must answer, and run etcd 3.4 or newer. To see which do not:",
+                Command("status"),
+            ),
             "I5",
         )
 
@@ -72,10 +75,10 @@ def too_old(
     replaced = tuple(name for name in joining if {name, retired(name)} & removed)
     new = tuple(name for name in joining if name not in replaced)
     advice = UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs))
-    remedy = f"Follow these steps:\n{advice.steps(joining, replaced)}\n{UPGRADE_FIRST}"
+    remedy = Remedy("Follow these steps:", advice.steps(joining, replaced), UPGRADE_FIRST)
     if new and inputs.wanted.has_hosts:
         them = "it" if len(new) == 1 else "them"
-        remedy = f"If the cluster file lists {listed(new)}, take {them} out. {remedy}"
+        remedy = f"If the cluster file lists {listed(new)}, take {them} out. " + remedy
     return Refusal(
         f"Cannot add {listed(joining)}: {listed(names)} {'runs' if len(names) == 1 else 'run'} etcd {oldest}.",
         ADDS_A_VOTER,

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.certificates import SERVER_AUTH, CertificateFacts
 from etcdpilot.model.files import Files, FileSpec, LeafCertificate, LeafKey
 from etcdpilot.model.member_steps import RemoveMember
@@ -95,8 +95,12 @@ def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             f"{listed(tuple(missing))} would be a new authority, which {listed(tuple(trusting))} would not trust.",
             "The members use other authorities, whose keys are not in the state directory.",
-            "If tls.authorities was changed in the cluster file, undo that. If the keys are on another machine:\n"
-            "    etcdpilot state import FILE\nIf they are lost:\n    etcdpilot pki rescue --new-ca",
+            Remedy(
+                "If tls.authorities was changed in the cluster file, undo that. If the keys are on another machine:",
+                Command("state import FILE"),
+                "If they are lost:",
+                Command("pki rescue --new-ca"),
+            ),
             "I13",
         )
 
@@ -147,14 +151,14 @@ def ending_certificates(
 def about_to_end(
     step: Step, member: str, path: str, facts: CertificateFacts, inputs: PlanningInput
 ) -> Refusal:
-    remedy = "Renew them first. This does not restart members:\n    etcdpilot pki renew"
+    remedy = Remedy("Renew them first. This does not restart members:", Command("pki renew"))
     if not inputs.wanted.tls.issued_here:
-        remedy = "Replace them first. This does not restart members:\n    etcdpilot apply"
+        remedy = Remedy("Replace them first. This does not restart members:", Command("apply"))
     return Refusal(
         f"Cannot {step.title}: certificates have expired or are about to expire.",
         f"{path} of {member}: {ends(facts, inputs.now)}. Connected members stay connected, but a member that restarts or joins "
         "could not connect to them.",
-        f"{remedy}\nIf the cluster file has other changes, undo them until this is done.",
+        Remedy(remedy, "If the cluster file has other changes, undo them until this is done."),
         "I12",
         tuple(step.hosts),
     )
@@ -200,12 +204,15 @@ def late_clock_warnings(observed: Observation) -> Iterator[str]:
             )
 
 
-def authority_warnings(recorded: RecordedState, now: datetime) -> Iterator[str]:
+def authority_warnings(recorded: RecordedState, now: datetime) -> Iterator[Advice]:
     """A year before an authority expires, because a rotation takes time, also for clients."""
     for kept in recorded.authorities:
         days = kept.facts.days_left(now)
         if 0 <= days < EARLY:
-            yield f"The authority {kept.name} and its certificates expire in {days} days. Replace it: etcdpilot pki rotate-ca"
+            yield (
+                f"The authority {kept.name} and its certificates expire in {days} days. Replace it: "
+                + Command("pki rotate-ca")
+            )
 
 
 def invalid_at(host: HostObservation, clock: datetime) -> Iterator[str]:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.cluster import HostKind, MemberSpec
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
@@ -53,11 +54,11 @@ def changes_client_urls(inputs: PlanningInput, steps: tuple[Step, ...]) -> bool:
     return bool(steps and known) and known != wanted
 
 
-def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[str]:
+def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:
     """About programs that have a list of the client URLs."""
     if changes_client_urls(inputs, steps):
         others = " that are not listed under `consumers`" if inputs.wanted.consumers else ""
-        yield f"The client URLs change. Programs{others} need the new ones: etcdpilot env"
+        yield f"The client URLs change. Programs{others} need the new ones: " + Command("env")
     known = client_urls(inputs)
     for step in steps:
         if isinstance(step, StartLearner) and known & set(
@@ -74,8 +75,8 @@ def removal_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator
     for step in steps:
         if isinstance(step, RemoveMember) and step.member in inputs.observed.unreachable:
             yield (
-                f"etcdpilot cannot stop the etcd of {step.member}, because its host cannot be reached. When the host is "
-                "back, `etcdpilot doctor` says how to free it."
+                f"etcdpilot cannot stop the etcd of {step.member}, because its host cannot be reached. When the "
+                f"host is back, {mention('doctor')} says how to free it."
             )
 
 
@@ -89,10 +90,12 @@ def removal_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             f"{', '.join(gone)} cannot be removed, because the cluster has no quorum.",
             "A majority of the members must agree to the removal, but too few of them can be started.",
-            "Start the hosts that cannot be reached, then the members:\n"
-            "    etcdpilot up\n"
-            "If the cluster does not start, and the other members are gone for good:\n"
-            "    etcdpilot recover quorum",
+            Remedy(
+                "Start the hosts that cannot be reached, then the members:",
+                Command("up"),
+                "If the cluster does not start, and the other members are gone for good:",
+                Command("recover quorum"),
+            ),
             "I2",
         )
 
@@ -103,9 +106,12 @@ def unreachable_joiner_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             f"{member.name} cannot join the cluster, because its host cannot be reached.",
             inputs.observed.unreachable[member.name],
-            "Start the host, or correct its address in the cluster file, and run this again. If the machine is gone for "
-            f"good, replace or remove the member:\n    etcdpilot member replace {member.name} --host HOST\n"
-            f"    etcdpilot member remove {member.name}",
+            Remedy(
+                "Start the host, or correct its address in the cluster file, and run this again. If the machine is "
+                "gone for good, replace or remove the member:",
+                Command("member replace {} --host HOST", member.name),
+                Command("member remove {}", member.name),
+            ),
             "I18",
         )
 
@@ -143,8 +149,10 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"{name} is a member of the cluster, but etcdpilot did not add it.",
                 f"Its ID is {as_hex(entry.id)}, its peer URL {', '.join(entry.peer_urls)}; it is neither in the "
                 "cluster file nor in the state directory.",
-                "To keep it, add it to the cluster file with this peer URL. To remove "
-                f"it:\n    etcdpilot ctl -- member remove {as_hex(entry.id)}",
+                Remedy(
+                    "To keep it, add it to the cluster file with this peer URL. To remove it:",
+                    Command("ctl -- member remove {}", as_hex(entry.id)),
+                ),
                 "I24",
             )
 
@@ -163,9 +171,11 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"{member.name} runs on another host than {member.host}, which the cluster file names.",
                 f"{member.host} has no data of it. To move a member to another host, either copy its data there, "
                 "or replace the member with a new one.",
-                "To replace it, restore its old host in the cluster file, then run:\n    etcdpilot member replace "
-                f"{member.name} --host {member.host}\nTo move it, stop it, copy {member.paths.data} to the new "
-                "host, and run this again.",
+                Remedy(
+                    "To replace it, restore its old host in the cluster file, then run:",
+                    Command("member replace {} --host {}", member.name, member.host),
+                    f"To move it, stop it, copy {member.paths.data} to the new host, and run this again.",
+                ),
                 "I7",
                 members=(member.name,),
             )
@@ -181,9 +191,11 @@ def occupied_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"{member.name} cannot join on {member.host} while {old} is a member there.",
                 "Both would use the same service or the same data directory.",
-                f"Remove {member.name} from the cluster file until {old} is removed. To remove it:\n"
-                f"    etcdpilot apply --remove {old}\n"
-                f"If {member.name} is only a new name for {old}, keep its peer URL as it was.",
+                Remedy(
+                    f"Remove {member.name} from the cluster file until {old} is removed. To remove it:",
+                    Command("apply --remove {}", old),
+                    f"If {member.name} is only a new name for {old}, keep its peer URL as it was.",
+                ),
                 "I2",
             )
 
@@ -207,7 +219,7 @@ def stopped_cluster_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"{member.name} cannot be replaced now: the cluster is down, and cannot start without it.",
                 "A majority of the members must agree to every change of members, and this member still has its data.",
-                "Start the cluster first:\n    etcdpilot up",
+                Remedy("Start the cluster first:", Command("up")),
                 "I2",
                 members=(member.name,),
             )
@@ -222,7 +234,10 @@ def only_voter_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"{member.name} is the only voter, so it cannot be replaced on the same host.",
                 "It would have to leave before the new one can start there, and all data would be lost.",
-                f"Add another member first:\n    etcdpilot member add NAME{'' if local else ' HOST'}",
+                Remedy(
+                    "Add another member first:",
+                    Command("member add NAME").plus("" if local else "HOST"),
+                ),
                 "I2",
             )
 
@@ -237,7 +252,10 @@ def loopback_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"Members on other hosts cannot reach {member.name} at {member.advertise_peer_urls[0]}.",
                 "This address is valid only on its own host.",
-                f"Give it another address first:\n    etcdpilot member update {member.name} {member.host}",
+                Remedy(
+                    "Give it another address first:",
+                    Command("member update {} {}", member.name, member.host),
+                ),
             )
 
 
@@ -256,20 +274,31 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"{member.name} is running, and cannot be replaced on the same host while another member is down.",
                 f"{observed.quorum.answering} of {observed.quorum.voters} voters answer, and one less would answer meanwhile.",
-                f"Keep {member.name} for now: remove `retire` from its entry in the cluster file, then run:\n"
-                "    etcdpilot apply",
+                Remedy(
+                    f"Keep {member.name} for now: remove `retire` from its entry in the cluster file, then run:",
+                    Command("apply"),
+                ),
                 "I3",
             )
         else:
-            elsewhere = f"Replace it on another host:\n    etcdpilot member replace {member.name} --host HOST\nOr accept"
+            elsewhere: Advice = Remedy(
+                "Replace it on another host:",
+                Command("member replace {} --host HOST", member.name),
+                "Or accept",
+            )
             if inputs.wanted.kind is HostKind.LOCAL:
                 elsewhere = "Accept"
             yield Refusal(
                 f"{member.name} is running. Replacing it on the same host lowers the fault tolerance for a while.",
                 f"It must leave before the new one can start there. The other {len(observed.voters) - 1} voters tolerate "
                 f"{max(0, (len(observed.voters) - 2) // 2)} failures meanwhile.",
-                f"{elsewhere} the lower fault tolerance:\n    etcdpilot member replace "
-                f"{member.name} --allow-reduced-redundancy\n"
-                "To keep the member, change nothing. If its entry in the cluster file contains `retire`, remove that.",
+                Remedy(
+                    elsewhere + " the lower fault tolerance:",
+                    Command(
+                        "member replace {} --allow-reduced-redundancy", member.name, again=True
+                    ),
+                    "To keep the member, change nothing. If its entry in the cluster file contains `retire`, remove "
+                    "that.",
+                ),
                 "I3",
             )

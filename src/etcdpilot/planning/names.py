@@ -7,6 +7,7 @@ import ipaddress
 from collections.abc import Iterator
 
 from etcdpilot.model.addresses import MemberUrl, is_address
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.bootstrap import ResolvedBootstrap, of_file
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import Refused
@@ -18,7 +19,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.rendering.certificate_files import leaf_files
 from etcdpilot.rendering.options import cannot_ask_dns
 
-RECORDS = "To see the needed records:\n    etcdpilot dns records"
+RECORDS = Remedy("To see the needed records:", Command("dns records"))
 
 
 def peers_in_dns(wanted: ClusterSpec, observed: NamesObservation) -> dict[str, SrvTarget]:
@@ -37,8 +38,12 @@ def settled_names(wanted: ClusterSpec, observed: NamesObservation) -> ResolvedBo
         raise Refused(
             f"The members cannot find each other through {observed.domain}.",
             why="\n".join(f"{each.where}: {each.what}." for each in wrong),
-            remedy="Correct the DNS records. To print the needed ones:\n    etcdpilot dns records\nTo check them:\n"
-            "    etcdpilot dns check",
+            remedy=Remedy(
+                "Correct the DNS records. To print the needed ones:",
+                Command("dns records"),
+                "To check them:",
+                Command("dns check"),
+            ),
         )
     known = peers_in_dns(wanted, observed)
     own = ((member.name, member.advertise_peer_urls[0]) for member in wanted.members)
@@ -230,7 +235,7 @@ def certificate_findings(wanted: ClusterSpec, observed: Observation) -> tuple[Fi
             lacking = [name for name in file.content.spec.dns_names if name not in there.dns_names]
             if lacking:
                 what = f"{file.path} does not cover {', '.join(lacking)}"
-                found.append(warning(member.name, what, "`etcdpilot apply` issues a new one."))
+                found.append(warning(member.name, what, f"{mention('apply')} issues a new one."))
     return tuple(found)
 
 

@@ -3,9 +3,9 @@ gone."""
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Sequence
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.maintenance import Outcome, Task, UpkeepRecord
 from etcdpilot.model.notices import Event, Notice, SentNotices
 from etcdpilot.model.upkeep_policy import Proposal
@@ -41,5 +41,5 @@ def proposal_notice(proposal: Proposal) -> Notice:
         f"proposal {proposal.change.key}",
         f"{proposal.title}. A change waits for your consent.",
         "\n".join(proposal.steps),
-        f"To carry it out:\n    etcdpilot apply {shlex.quote(proposal.file)}",
+        Remedy("To carry it out:", Command("apply {}", proposal.file)),
     )

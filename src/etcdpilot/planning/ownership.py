@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import hashlib
-import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
@@ -26,8 +25,11 @@ from etcdpilot.planning.data import began_otherwise
 def unfinished_destruction(wanted: ClusterSpec) -> Refusal:
     return Refusal(
         f"{wanted.name} is being destroyed.",
-        "`etcdpilot destroy` was interrupted, or could not reach all hosts.",
-        "Finish it. It renames all data, and says at its end how to bring the cluster back:\n    etcdpilot destroy",
+        f"{mention('destroy')} was interrupted, or could not reach all hosts.",
+        Remedy(
+            "Finish it. It renames all data, and says at its end how to bring the cluster back:",
+            Command("destroy"),
+        ),
     )
 
 
@@ -40,7 +42,10 @@ def unreachable_refusals(
         if name in needed and isinstance(host, Unknown):
             remedy = host.remedy or "Start the host, or correct its address in the cluster file."
             if can_replace:
-                remedy += f"\nIf the machine is gone for good:\n    etcdpilot member replace {name} --host HOST"
+                remedy += Remedy(
+                    "\nIf the machine is gone for good:",
+                    Command("member replace {} --host HOST", name),
+                )
             yield Refusal(
                 f"The host of {name} cannot be checked.",
                 host.why,
@@ -186,14 +191,17 @@ def of_other_etcds(wanted: ClusterSpec, found: Sequence[InTheWay]) -> Refusal:
         "\n".join(described(each) for each in found),
         f"It does not belong to {wanted.name}, and {wanted.name} would take {listed(tuple(shared.values()))} from it. "
         "Nothing was changed.",
-        f"{how_to_adopt(found)}"
-        f"To keep it apart, use other hosts for {wanted.name}, or set other values for {keys} in the cluster file.\n"
-        f"If it is not needed any more, remove it like this, then repeat your command:\n    {removal(found)}",
+        Remedy(
+            how_to_adopt(found),
+            f"To keep it apart, use other hosts for {wanted.name}, or set other values for {keys} in the cluster file.\n"
+            f"If it is not needed any more, remove it like this, then repeat your command:",
+            *removal(found),
+        ),
         "I24",
     )
 
 
-def how_to_adopt(found: Sequence[InTheWay]) -> str:
+def how_to_adopt(found: Sequence[InTheWay]) -> Advice:
     """Empty unless it is one running cluster that etcdpilot does not know and can manage."""
     clusters = {each.etcd.cluster_id for each in found}
     members = {each.etcd.member_id for each in found}  # each default etcd has the same IDs
@@ -207,8 +215,8 @@ def how_to_adopt(found: Sequence[InTheWay]) -> str:
     )
     if not is_one or not can_adopt:
         return ""
-    hosts = " ".join(dict.fromkeys(each.member.host for each in found))
-    return f"To manage it with etcdpilot, adopt it:\n    etcdpilot adopt {hosts}\n"
+    hosts = list(dict.fromkeys(each.member.host for each in found))
+    return Remedy("To manage it with etcdpilot, adopt it:", Command("adopt {}", hosts))
 
 
 def described(found: InTheWay) -> str:
@@ -233,32 +241,32 @@ def described(found: InTheWay) -> str:
     return f"{', '.join(parts)}."
 
 
-def removal(found: Sequence[InTheWay]) -> str:
+def removal(found: Sequence[InTheWay]) -> Iterator[Command | str]:
     """The commands to remove it. They rename the data, so that a mistake can be undone."""
-    where: dict[str, list[str]] = {}
+    where: dict[Command | None, list[str]] = {}
     for each in found:
         where.setdefault(removal_of(each.etcd), []).append(each.member.host)
-    return "\n    ".join(
-        command.format(hosts=listed(tuple(hosts))) for command, hosts in where.items()
-    )
+    for command, hosts in where.items():
+        on = f"on {listed(tuple(hosts))}"
+        if command is None:
+            yield f"    ({on}: use the program that started the container, such as Kubernetes)"
+        else:
+            yield replace(command, remark=command.remark or f"({on})")
 
 
-def removal_of(etcd: InstalledEtcd) -> str:
-    """With `{hosts}` as a placeholder."""
+def removal_of(etcd: InstalledEtcd) -> Command | None:
+    """None if it runs in a container."""
     if isinstance(etcd.marker, Known):
-        return (
-            f"etcdpilot destroy -f FILE    (with the cluster file of {etcd.marker.value.cluster})"
-        )
+        remark = f"(with the cluster file of {etcd.marker.value.cluster})"
+        return Command("destroy -f FILE", remark=remark)
     if etcd.in_container or etcd.unit.startswith("/"):
-        return "(on {hosts}: use the program that started the container, such as Kubernetes)"
-    words = (
-        ["systemctl disable --now", shlex.quote(etcd.unit)]
-        if etcd.unit
-        else ["kill", str(etcd.pid)]
-    )
+        return None
+    stop = Command.shell("kill {}", etcd.pid)
+    if etcd.unit:
+        stop = Command.shell("systemctl disable --now {}", etcd.unit)
     if etcd.data and etcd.has_data:
-        words += ["&& mv -T", shlex.quote(etcd.data), shlex.quote(f"{etcd.data}.old")]
-    return " ".join(words).replace("{", "{{").replace("}", "}}") + "    (on {hosts})"
+        return stop.plus("&& mv -T {} {}.old", etcd.data, etcd.data)
+    return stop
 
 
 def unreadable_marker(member: MemberSpec, why: str) -> Refusal:
@@ -291,12 +299,14 @@ def of_another_cluster(
             yield Refusal(
                 f"The host of {member.name} belongs to the cluster {marker.cluster}.",
                 f"This is recorded in {member.paths.marker} on {member.host}. Nothing was changed.",
-                f"To keep {marker.cluster}, use other hosts for {wanted.name}, or set another service.unit, paths and ports in "
-                f"the cluster file of {wanted.name}.\n"
-                f"If {marker.cluster} is not needed any more, free its hosts with its cluster file:\n"
-                "    etcdpilot destroy -f FILE\n"
-                f"If {marker.cluster} has no member on this host any more, free only this host:\n"
-                f"    etcdpilot destroy {marker.cluster} --host {member.host}",
+                Remedy(
+                    f"To keep {marker.cluster}, use other hosts for {wanted.name}, or set another service.unit, "
+                    f"paths and ports in the cluster file of {wanted.name}.\nIf {marker.cluster} is not needed any "
+                    "more, free its hosts with its cluster file:",
+                    Command("destroy -f FILE"),
+                    f"If {marker.cluster} has no member on this host any more, free only this host:",
+                    Command("destroy {} --host {}", marker.cluster, member.host),
+                ),
                 "I24",
                 members=(member.name,),
             )
@@ -320,9 +330,14 @@ def of_another_state(wanted: ClusterSpec, names: tuple[str, ...]) -> Refusal:
         f"{hosts} {listed(names)} {'has' if len(names) == 1 else 'have'} a cluster {wanted.name} that was created with "
         "another state directory.",
         "The CA keys of that cluster are in the other state directory.",
-        "If it is on this machine, add --state DIR to your command. Otherwise export it where the cluster was created, and "
-        "import it here:\n    etcdpilot state export FILE\n    etcdpilot state import FILE\n"
-        "If it is lost for good, create new authorities:\n    etcdpilot pki rescue --new-ca",
+        Remedy(
+            "If it is on this machine, add --state DIR to your command. Otherwise export it where the cluster was "
+            "created, and import it here:",
+            Command("state export FILE"),
+            Command("state import FILE"),
+            "If it is lost for good, create new authorities:",
+            Command("pki rescue --new-ca"),
+        ),
         "I1",
         members=names,
     )
@@ -405,7 +420,10 @@ def foreign_cluster_refusals(
                 f"{name} belongs to another cluster.",
                 f"Its cluster ID is {as_hex(status.value.cluster_id)}. The ID of {inputs.wanted.name} is "
                 f"{inputs.recorded.cluster_id}.",
-                f"{changed}Find out which cluster uses the data of {name} before you change anything:\n    etcdpilot status",
+                Remedy(
+                    f"{changed}Find out which cluster uses the data of {name} before you change anything:",
+                    Command("status"),
+                ),
                 "I1",
                 members=(name,),
             )

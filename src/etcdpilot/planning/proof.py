@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.member_steps import PromoteLearner, RemoveMember
@@ -19,7 +20,7 @@ from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import Step
 from etcdpilot.model.unreachable import NO_LEADER
 
-START_FIRST = "Start the members that are down first:\n    etcdpilot up"
+START_FIRST = Remedy("Start the members that are down first:", Command("up"))
 # A restart frees the 64 MB that etcd reserves for its log, so only the database needs more space.
 ROOM_TO_START = 16 * MiB
 
@@ -33,7 +34,10 @@ def alarm_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Ref
         yield Refusal(
             f"Cannot {moved[0].title} while an alarm is raised.",
             f"{raised} is raised.",
-            f"Repair that first:\n    etcdpilot {'recover nospace' if 'NOSPACE' in raised else 'health'}",
+            Remedy(
+                "Repair that first:",
+                Command("recover nospace") if "NOSPACE" in raised else Command("health"),
+            ),
             "I22",
         )
 
@@ -56,8 +60,12 @@ def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) ->
             yield Refusal(
                 f"Cannot {step.title}: they run, and the cluster may need them for its quorum.",
                 "They do not answer this machine, but they may still answer their clients.",
-                "Make sure that this machine can connect to their client ports, and run this again. If no client can use the "
-                "cluster, stop all members, and start them with their new files:\n    etcdpilot down\n    etcdpilot apply",
+                Remedy(
+                    "Make sure that this machine can connect to their client ports, and run this again. If no client "
+                    "can use the cluster, stop all members, and start them with their new files:",
+                    Command("down"),
+                    Command("apply"),
+                ),
                 "I2",
                 members=step.hosts,
             )
@@ -100,7 +108,7 @@ def broken_promise(each: PlannedStep) -> Refusal | None:
         return Refusal(
             f"Cannot {each.step.title}: the cluster has no quorum.",
             f"{short_of(before)}.",
-            f"{START_FIRST}\nIf they are gone for good:\n    etcdpilot recover quorum",
+            Remedy(START_FIRST, "If they are gone for good:", Command("recover quorum")),
             "I2",
         )
     if (
@@ -128,7 +136,7 @@ def broken_promise(each: PlannedStep) -> Refusal | None:
         return Refusal(
             f"Cannot {each.step.title}: it is the last voter.",
             "A cluster needs at least one voter.",
-            "Add another member first:\n    etcdpilot member add NAME HOST",
+            Remedy("Add another member first:", Command("member add NAME HOST")),
             "I2",
         )
     if leaves_healthy(each) and before.answering < before.voters:
@@ -138,8 +146,12 @@ def broken_promise(each: PlannedStep) -> Refusal | None:
             f"Cannot {each.step.title} while {listed(down)} {'is' if len(down) == 1 else 'are'} down: one more failure "
             f"would stop the cluster.",
             f"{short_of(before)}.",
-            f"Start {listed(down)} first:\n    etcdpilot up\n"
-            f"If that is not possible, replace it:\n    etcdpilot member replace {plain_name(down[0])}",
+            Remedy(
+                f"Start {listed(down)} first:",
+                Command("up"),
+                "If that is not possible, replace it:",
+                Command("member replace {}", plain_name(down[0])),
+            ),
             "I8",
         )
     if before.holds and not (meanwhile.holds and then.holds) and not reduces_redundancy(each):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.planning.data import lost_data
@@ -61,17 +62,21 @@ def quorum_refusals(inputs: PlanningInput, lost: tuple[str, ...]) -> Iterator[Re
         yield Refusal(
             f"{inputs.wanted.name} has quorum, so there is nothing to recover.",
             f"{now.answering} of {now.voters} voters answer, {now.needed} are needed.",
-            "To start or replace members that are down:\n    etcdpilot apply",
+            Remedy("To start or replace members that are down:", Command("apply")),
             "I2",
         )
         return
-    gone = " ".join(f"--lost {name}" for name in dict.fromkeys((*lost, *observed.unreachable)))
+    gone = dict.fromkeys((*lost, *observed.unreachable))
+    recover = Command("recover quorum", again=True).option("--lost", *gone)
     for name, why in observed.unreachable.items():
         if name not in lost:
             yield Refusal(
                 f"The host of {name} cannot be reached: its member may still run, or have newer data.",
                 why,
-                f"Start the host. If its machine is gone for good, pass --lost:\n    etcdpilot recover quorum {gone}",
+                Remedy(
+                    "Start the host. If its machine is gone for good, pass --lost:",
+                    recover,
+                ),
                 "I18",
             )
     survivors = find_survivors(inputs, lost)
@@ -81,13 +86,17 @@ def quorum_refusals(inputs: PlanningInput, lost: tuple[str, ...]) -> Iterator[Re
         yield Refusal(
             f"{listed(tuple(have))} still have their data, and they are a majority.",
             f"{len(have)} of {len(voters)} voters; {len(voters) // 2 + 1} are needed. If they start, no data is lost.",
-            "Start them:\n    etcdpilot apply\nIf the data of one is damaged, leave it out:\n"
-            f"    etcdpilot recover quorum {f'{gone} --lost NAME'.strip()}",
+            Remedy(
+                "Start them:",
+                Command("apply"),
+                "If the data of one is damaged, leave it out:",
+                recover.plus("--lost NAME"),
+            ),
             "I2",
         )
     if not survivors.members:
         yield Refusal(
             f"No member of {inputs.wanted.name} has data left.",
             "No host that can be reached has data of this cluster.",
-            "Restore the newest backup:\n    etcdpilot restore latest",
+            Remedy("Restore the newest backup:", Command("restore latest")),
         )

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import AlarmType
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.member_refs import retired
@@ -115,7 +116,7 @@ def other_changes(plan: Plan, member: str) -> Iterator[Refusal]:
             yield Refusal(
                 f"{member} is not replaced, because other changes are due.",
                 f"They need this step: {each.step}.",
-                "Carry them out first:\n    etcdpilot apply",
+                Remedy("Carry them out first:", Command("apply")),
             )
             return
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.files import AuthorityBundle, Files
@@ -128,7 +129,12 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
         yield Refusal(
             f"No cluster {wanted.name} was found that could be rescued.",
             "It was not created with this state directory, and its token could not be read from the hosts either.",
-            "To create the cluster:\n    etcdpilot apply\nTo import its state directory:\n    etcdpilot state import FILE",
+            Remedy(
+                "To create the cluster:",
+                Command("apply"),
+                "To import its state directory:",
+                Command("state import FILE"),
+            ),
         )
         return
     yield from too_few_hosts(wanted, observed)
@@ -137,8 +143,11 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
         yield Refusal(
             f"{wanted.name} is running, and a rescue would stop all members.",
             f"{observed.membership.quorum.answering} of {observed.membership.quorum.voters} voters answer.",
-            "Renew certificates, or rotate authorities, without stopping the cluster:\n    etcdpilot pki renew\n"
-            "    etcdpilot pki rotate-ca",
+            Remedy(
+                "Renew certificates, or rotate authorities, without stopping the cluster:",
+                Command("pki renew"),
+                Command("pki rotate-ca"),
+            ),
         )
     if not new_authority and not under_way:
         yield from no_authority_to_sign(inputs)
@@ -165,16 +174,22 @@ def no_authority_to_sign(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"The key of {name} is not in the state directory.",
                 "Without it, no certificate can be signed that the members trust.",
-                "Import it from the machine where the cluster was created:\n    etcdpilot state import FILE\n"
-                "If it is lost, create a new authority. Every client then needs a new certificate and the new ca.crt:\n"
-                "    etcdpilot pki rescue --new-ca",
+                Remedy(
+                    "Import it from the machine where the cluster was created:",
+                    Command("state import FILE"),
+                    "If it is lost, create a new authority. Every client then needs a new certificate and the new "
+                    "ca.crt:",
+                    Command("pki rescue --new-ca"),
+                ),
             )
         elif kept.facts.not_after <= inputs.now:
             yield Refusal(
                 f"{name} expired on {kept.facts.not_after:%Y-%m-%d %H:%M} UTC.",
                 "Certificates that it signs are rejected.",
-                "Create a new authority. Every client then needs a new certificate and the new ca.crt:\n"
-                "    etcdpilot pki rescue --new-ca",
+                Remedy(
+                    "Create a new authority. Every client then needs a new certificate and the new ca.crt:",
+                    Command("pki rescue --new-ca"),
+                ),
             )
 
 

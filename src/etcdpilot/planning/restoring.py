@@ -8,11 +8,10 @@ more. Then the old data is renamed, and the new members start together.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, HostKind
 from etcdpilot.model.consumers import Program
 from etcdpilot.model.files import Files
@@ -216,8 +215,10 @@ def running_member_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
         yield Refusal(
             f"{name} cannot be stopped, because its host cannot be reached.",
             f"{why}\nIf it still runs, the old cluster could continue next to the restored one.",
-            f"Start the host. If its machine is gone for good, leave the member out and replace it later:\n"
-            f"    etcdpilot {inputs.restore.verb} … --lost {name}",
+            Remedy(
+                "Start the host. If its machine is gone for good, leave the member out and replace it later:",
+                replace(Command.recorded(inputs.restore.verb), again=True).option("--lost", name),
+            ),
             "I18",
         )
 
@@ -271,16 +272,16 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
         )
         if inputs.observed.membership.quorum.answering:
             yield (
-                "If only some keys are missing, restore only these keys:\n"
-                f"      etcdpilot kv export PREFIX --backup {shlex.quote(source.name)} > keys.jsonl\n"
-                "      etcdpilot kv import keys.jsonl --only-missing"
+                "If only some keys are missing, restore only these keys:\n      "
+                + Command("kv export PREFIX --backup {} > keys.jsonl", source.name)
+                + "\n      "
+                + Command("kv import keys.jsonl --only-missing")
             )
         if inputs.wanted.serves_v2:
             yield (
                 f"{V2_IS_MISSING} {inputs.wanted.name} serves that API. Save its v2 keys before the restore, and "
-                "write them again afterwards. If flannel uses this cluster, save its network configuration in a file, "
-                "and write "
-                "it afterwards with `etcdpilot kv flannel FILE`."
+                "write them again afterwards. If flannel uses this cluster, save its network configuration in a "
+                "file, and write it afterwards with " + Command("kv flannel FILE") + "."
             )
         if lines := programs_of(inputs.wanted, source.programs).before_restore:
             yield Remedy(
@@ -290,12 +291,13 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
     if restore.lost and not restore.started and (first := upgrade_first(inputs)):
         yield (
             f"The cluster continues without {listed(restore.lost)}. To get all members back, take the lost ones out of "
-            f"the cluster file, and follow these steps:\n{replace(first, down=()).steps(restore.lost)}\n{UPGRADE_FIRST}"
+            f"the cluster file, and follow these steps:\n"
+            + Remedy(replace(first, down=()).steps(restore.lost), UPGRADE_FIRST)
         )
     elif restore.lost and not restore.started:
         yield (
-            f"The cluster continues without {listed(restore.lost)}. When you have a new machine:\n"
-            f"      etcdpilot member replace {restore.lost[0]} HOST"
+            f"The cluster continues without {listed(restore.lost)}. When you have a new machine:\n      "
+            + Command("member replace {} HOST", restore.lost[0])
         )
     yield from source.accepted_loss
     yield from earlier_host_warnings(inputs.wanted)
@@ -317,17 +319,17 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
             return
 
 
-def earlier_host_warnings(wanted: ClusterSpec) -> Iterator[str]:
+def earlier_host_warnings(wanted: ClusterSpec) -> Iterator[Advice]:
     """Members that got other hosts in the cluster file. Nobody has declared the old ones lost: they
     may run the original, of which this is a copy. So no later plan touches them."""
     hosts = {member.host for member in wanted.members}
     for old in wanted.before:
         if old.host not in hosts:
             yield (
-                f"{old.name} was on {old.host}. etcdpilot does not stop its old etcd there, also not later. If a majority "
-                "of the old members runs, it accepts writes that this cluster never gets. If that is another machine, "
-                "free it when it is back:\n"
-                f"      etcdpilot destroy --host {old.host}"
+                f"{old.name} was on {old.host}. etcdpilot does not stop its old etcd there, also not later. If a "
+                "majority of the old members runs, it accepts writes that this cluster never gets. If that is "
+                "another machine, free it when it is back:\n      "
+                + Command("destroy --host {}", old.host)
             )
 
 

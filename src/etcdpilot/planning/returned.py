@@ -7,11 +7,10 @@ members, and the others are freed.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import MemberState
@@ -72,7 +71,10 @@ def returned_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             yield Refusal(
                 f"{name} runs with the data {BEFORE}, and etcdpilot cannot stop it.",
                 "It was started by hand, not by systemd.",
-                f"Stop it on {inputs.wanted.machine(name).host}, then run this again:\n    kill {pid}",
+                Remedy(
+                    f"Stop it on {inputs.wanted.machine(name).host}, then run this again:",
+                    Command.shell("kill {}", pid),
+                ),
                 "I1",
                 members=(name,),
             )
@@ -96,12 +98,14 @@ def with_way_to_stop_returned(plan: Plan, inputs: PlanningInput) -> Plan:
     return replace(plan, refusals=(first, *others))
 
 
-def ways_to_stop(inputs: PlanningInput) -> Iterator[str]:
+def ways_to_stop(inputs: PlanningInput) -> Iterator[Advice]:
     for name in returned_names(inputs):
         machine, process = inputs.wanted.machine(name), inputs.observed.reachable[name].process
         if process is None:
             continue
-        command = f"systemctl disable --now {shlex.quote(machine.service.unit)}"
+        command = Command.shell("systemctl disable --now {}", machine.service.unit)
         if inputs.wanted.kind is HostKind.LOCAL:
-            command = f"kill {process.pid}"
-        yield f"{name} runs with the data {BEFORE}. To stop it now, run on {machine.host}:\n    {command}"
+            command = Command.shell("kill {}", process.pid)
+        yield Remedy(
+            f"{name} runs with the data {BEFORE}. To stop it now, run on {machine.host}:", command
+        )

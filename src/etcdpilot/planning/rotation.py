@@ -13,6 +13,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from etcdpilot import planning
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.consumer_steps import (
@@ -62,15 +63,10 @@ FRESH = timedelta(hours=1)
 # signs, and have certificates of the new one before the old one is removed.
 Clients = tuple[IssuedClient, ...]
 
+# For each phase: the clients that it locks out, and the phase to stop at.
 CLIENTS_FOLLOW = {
-    RotationPhase.ISSUING: (
-        "After step {number}, clients that do not trust the new authority cannot connect. To update clients first:\n"
-        "      etcdpilot pki rotate-ca --until trusted"
-    ),
-    RotationPhase.RETIRING: (
-        "After step {number}, clients with a certificate of the old authority cannot connect. To update clients first:\n"
-        "      etcdpilot pki rotate-ca --until issued"
-    ),
+    RotationPhase.ISSUING: ("that do not trust the new authority", "trusted"),
+    RotationPhase.RETIRING: ("with a certificate of the old authority", "issued"),
 }
 
 
@@ -160,8 +156,12 @@ def other_change_refusal(
     return Refusal(
         f"{wanted.name} does not match its cluster file.",
         f"Another change must be applied first: {others[0]}.",
-        "To see the changes and apply them:\n    etcdpilot apply\nIf all certificates have expired:\n"
-        "    etcdpilot pki rescue",
+        Remedy(
+            "To see the changes and apply them:",
+            Command("apply"),
+            "If all certificates have expired:",
+            Command("pki rescue"),
+        ),
     )
 
 
@@ -181,12 +181,12 @@ def none_of_ours(wanted: ClusterSpec) -> Refusal:
         return Refusal(
             f"{wanted.name} has no certificates.",
             "tls.mode is off.",
-            "Set tls.mode to mutual in the cluster file, then run:\n    etcdpilot apply",
+            Remedy("Set tls.mode to mutual in the cluster file, then run:", Command("apply")),
         )
     return Refusal(
         f"The certificates of {wanted.name} are not issued by etcdpilot.",
         "The cluster file contains their paths.",
-        "Replace these files, then run:\n    etcdpilot apply",
+        Remedy("Replace these files, then run:", Command("apply")),
     )
 
 
@@ -247,11 +247,11 @@ def just_rotated(recorded: RecordedState, now: datetime) -> bool:
     return recorded.rotated is not None and now - recorded.rotated < ONE_ROTATION
 
 
-def rotated_words(recorded: RecordedState) -> str:
+def rotated_words(recorded: RecordedState) -> Advice:
     assert recorded.rotated is not None
     return (
         f"The authorities were replaced at {recorded.rotated:%Y-%m-%d %H:%M} UTC. To replace them again, run: "
-        "etcdpilot pki rotate-ca --again"
+        + Command("pki rotate-ca --again")
     )
 
 
@@ -263,7 +263,9 @@ def no_rotation_now(inputs: PlanningInput) -> Refusal | None:
         return Refusal(
             f"The authorities of {wanted.name} cannot be rotated: no member answers.",
             "A rotation restarts one member after the other, and checks each of them.",
-            "Start the cluster first. If its certificates have expired:\n    etcdpilot pki rescue",
+            Remedy(
+                "Start the cluster first. If its certificates have expired:", Command("pki rescue")
+            ),
             "I2",
         )
     for refusal in unreachable_refusals(wanted.names, inputs.observed, can_replace=True):
@@ -274,7 +276,7 @@ def no_rotation_now(inputs: PlanningInput) -> Refusal | None:
         return Refusal(
             f"A rescue of {wanted.name} is not finished.",
             f"It began at {recorded.rotation.began}.",
-            "Finish it first:\n    etcdpilot pki rescue",
+            Remedy("Finish it first:", Command("pki rescue")),
         )
     return None
 
@@ -340,18 +342,22 @@ def clients_of_old_authority(
 
 def lockout_refusal(clients: tuple[IssuedClient, ...], *, can_renew: bool) -> Refusal:
     """`can_renew`: the new authority signs already."""
-    first = ""
-    if not can_renew:
-        first = "Let the new authority sign first:\n    etcdpilot pki rotate-ca --until issued\n"
+    first = Remedy("Let the new authority sign first:", Command("pki rotate-ca --until issued"))
     names = listed(tuple(dict.fromkeys(client.name for client in clients)))
-    renewals = "".join(f"\n    {client.renewal.line()}" for client in clients)
     return Refusal(
         f"The old certificate authority is still needed by {names}.",
         "Their newest certificates were signed by it. Once it is removed, every member rejects these clients. Until then "
         "members accept certificates of both authorities. There is no time limit.",
-        f"{first}Give each of them a new certificate, and restart programs that read certificates only when they start:"
-        f"{renewals}\nThen continue:\n    etcdpilot pki rotate-ca\n"
-        "If these clients are no longer used, or may lose access:\n    etcdpilot pki rotate-ca --allow-client-lockout",
+        Remedy(
+            "" if can_renew else first,
+            "Give each of them a new certificate, and restart programs that read certificates only when they "
+            "start:",
+            *(client.renewal for client in clients),
+            "Then continue:",
+            Command("pki rotate-ca"),
+            "If these clients are no longer used, or may lose access:",
+            Command("pki rotate-ca --allow-client-lockout", again=True),
+        ),
     )
 
 
@@ -379,8 +385,13 @@ def planned(inputs: PlanningInput, steps: tuple[Step, ...]) -> Plan:
     return replace(found, warnings=tuple(words_for_clients(found)))
 
 
-def words_for_clients(found: Plan) -> Iterator[str]:
+def words_for_clients(found: Plan) -> Iterator[Advice]:
     for number, step in enumerate((each.step for each in found.steps), 1):
         # Before the first step, the question asks for it.
         if isinstance(step, AdvanceCaRotation) and step.to in CLIENTS_FOLLOW and number > 1:
-            yield CLIENTS_FOLLOW[step.to].format(number=number)
+            clients, until = CLIENTS_FOLLOW[step.to]
+            stop = Command("pki rotate-ca --until {}", until)
+            yield (
+                f"After step {number}, clients {clients} cannot connect. To update clients first:\n      "
+                + stop
+            )

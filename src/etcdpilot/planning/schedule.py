@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.steps import Step, WriteFiles
@@ -66,12 +67,15 @@ def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
     """The timers use the members' own certificates, which do not belong to a user of etcd."""
     if wanted.tls.has_client_file:
         return
-    here = "Let this machine take the backups:\n    etcdpilot backup schedule"
+    here = Remedy("Let this machine take the backups:", Command("backup schedule"))
     if wanted.issues_certificates:
-        here = (
-            "Put a client certificate for root on the hosts: write `client-file: client` below `tls` in the cluster file. "
-            "Then run:\n    etcdpilot apply\n    etcdpilot backup schedule --on-members\n"
-            f"Or {here[0].lower()}{here[1:]}"
+        here = Remedy(
+            "Put a client certificate for root on the hosts: write `client-file: client` below `tls` in the "
+            "cluster file. Then run:",
+            Command("apply"),
+            Command("backup schedule --on-members"),
+            "Or let this machine take the backups:",
+            Command("backup schedule"),
         )
     yield Refusal(
         "The members are not allowed to take snapshots.",

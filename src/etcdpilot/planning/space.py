@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import AlarmType, MemberStatus
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
@@ -155,26 +156,29 @@ def no_quorum(observed: Observation) -> Iterator[Refusal]:
 
 def ill_health(observed: Observation) -> Iterator[Refusal]:
     """Refused if the cluster could not continue without one member."""
-    wait = "To see which member differs, and what to do:\n    etcdpilot doctor --compare-data"
+    wait = Remedy("To see which member differs, and what to do:", Command("doctor --compare-data"))
     yield from no_quorum(observed)
     down = [name for name, state in observed.membership.states if state is MemberState.DOWN]
     if down:
         yield Refusal(
             "Members are not defragmented while another member is down.",
             f"{', '.join(down)} does not answer.",
-            f"{proof.START_FIRST}\nIf its machine is gone for good, remove the member:\n"
-            f"    etcdpilot member remove {plain_name(down[0])}",
+            Remedy(
+                proof.START_FIRST,
+                "If its machine is gone for good, remove the member:",
+                Command("member remove {}", plain_name(down[0])),
+            ),
             "I4",
         )
     entries = observed.etcd.members.value if isinstance(observed.etcd.members, Known) else ()
     if learners := [entry for entry in entries if entry.is_learner]:
         names = ", ".join(sorted(observed.membership.learners))
-        remove = f"    etcdpilot ctl -- member remove {as_hex(learners[0].id)}"
-        remedy = (
-            f"Promote it first:\n    etcdpilot apply\nIf that is not possible, remove it:\n{remove}"
+        remove = Command("ctl -- member remove {}", as_hex(learners[0].id))
+        remedy = Remedy(
+            "Promote it first:", Command("apply"), "If that is not possible, remove it:", remove
         )
         if observed.etcd.alarms:  # then no member can be promoted
-            remedy = f"Remove it, and add it again afterwards:\n{remove}"
+            remedy = Remedy("Remove it, and add it again afterwards:", remove)
         yield Refusal(
             "Members are not defragmented while the cluster has a learner.",
             f"{names} is still a learner. Defragmenting at the same time has corrupted data in the past.",

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.certificates import CertificateFacts
 from etcdpilot.model.cluster import PLAIN_NAME, ClusterSpec
 from etcdpilot.model.consumer_steps import UpdateConsumer
@@ -156,16 +157,18 @@ def unknown_user_refusals(auth: AuthSpec, observed: AuthObservation) -> Iterator
         yield Refusal(
             f"The cluster has users that the cluster file does not list: {listed(tuple(map(quoted, others)))}.",
             "To manage users with `auth`, etcdpilot would remove them, and the programs that use them would lose access.",
-            "Add them to `auth` in the cluster file. To remove one that is not needed:\n"
-            f"    etcdpilot ctl -- {removal(others)}",
+            Remedy(
+                "Add them to `auth` in the cluster file. To remove one that is not needed:",
+                removal(others),
+            ),
         )
 
 
-def removal(others: Sequence[str]) -> str:
+def removal(others: Sequence[str]) -> Command:
     """The etcdctl command that removes one of them. It names only plain users: one that is called
     `--endpoints=…` would be an option of etcdctl."""
     plain = next((name for name in others if PLAIN_NAME.fullmatch(name)), None)
-    return f"user delete {plain}" if plain else "user list"
+    return Command("ctl -- user delete {}", plain) if plain else Command("ctl -- user list")
 
 
 def operator_refusals(
@@ -184,7 +187,7 @@ def release_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
         yield Refusal(
             f"Programs could not work with etcd {wanted.version} once authentication is enabled.",
             "This release shows the member list only to root, and programs such as Patroni need it.",
-            "Upgrade to a newer release first:\n    etcdpilot upgrade VERSION",
+            Remedy("Upgrade to a newer release first:", Command("upgrade VERSION")),
         )
 
 
@@ -199,7 +202,7 @@ def member_backup_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             "With authentication, the members could not take their backups any more.",
             "Only the user root may take a backup, and the members have no certificate for it.",
-            f"{remedy}\n    etcdpilot backup schedule --on-members --remove",
+            Remedy(f"{remedy}", Command("backup schedule --on-members --remove")),
         )
 
 
@@ -220,7 +223,7 @@ def password_warnings(steps: Iterable[Step]) -> Iterator[str]:
         )
 
 
-def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[str]:
+def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advice]:
     wanted = inputs.wanted
     if wanted.auth is None:
         return
@@ -235,8 +238,10 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[str]
     takes_access = any(Trait.TAKES_ACCESS in step.traits for step in steps)
     if inputs.has_formed and wanted.auth.enabled and takes_access:
         yield (
-            "Programs that lose their access still receive changes of the keys that they watch, because etcd checks this only "
-            "when a watch begins. To end these watches, run `etcdpilot restart` afterwards."
+            "Programs that lose their access still receive changes of the keys that they watch, because etcd "
+            "checks this only when a watch begins. To end these watches, run "
+            + Command("restart")
+            + " afterwards."
         )
     if wanted.auth.enabled:
         yield from password_warnings(steps)

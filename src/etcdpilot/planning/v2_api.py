@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.restoring import V2_IS_NOT_SAVED
 from etcdpilot.model.sentences import listed
@@ -34,8 +35,12 @@ def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
         yield Refusal(
             f"etcd {target} has no v2 API, but it is enabled on {listed(older)}.",
             "Data that was stored through it would be lost, and etcd 3.6 does not start with such data.",
-            "Remove enable-v2 from etcd.options and apply. To see what is still stored, check a copy of each data directory:\n"
-            "    etcdutl check v2store --data-dir COPY      (3.5.32 or newer)\nThen upgrade.",
+            Remedy(
+                "Remove enable-v2 from etcd.options and apply. To see what is still stored, check a copy of each "
+                "data directory:",
+                Command.shell("etcdutl check v2store --data-dir COPY", remark="(3.5.32 or newer)"),
+                "Then upgrade.",
+            ),
             "I20",
         )
         return
@@ -49,8 +54,11 @@ def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
             f"The upgrade to etcd {target} would turn off the v2 API of {listed(losing)}.",
             "It is on by default up to etcd 3.3, and off from 3.4 on. Clients that use it would lose access to their keys, "
             "and no backup contains these keys.",
-            "Set `enable-v2: true` under etcd.options in the cluster file. If no client uses the v2 API, set "
-            "`enable-v2: false`. Then run:\n    etcdpilot apply",
+            Remedy(
+                "Set `enable-v2: true` under etcd.options in the cluster file. If no client uses the v2 API, set "
+                "`enable-v2: false`. Then run:",
+                Command("apply"),
+            ),
             "I19",
         )
 

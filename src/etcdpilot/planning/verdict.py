@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
 from etcdpilot.model.member_steps import AddLearner
 from etcdpilot.model.membership import Membership, MemberState
@@ -13,7 +14,7 @@ from etcdpilot.model.restore_steps import ProveRestored
 from etcdpilot.model.status import MemberRow, Status
 from etcdpilot.model.steps import Step
 
-DOCTOR = "To find the cause:\n    etcdpilot doctor"
+DOCTOR = Remedy("To find the cause:", Command("doctor"))
 
 
 def verdict(status: Status, plan: Plan, done: Sequence[Step]) -> ClusterFailed | None:

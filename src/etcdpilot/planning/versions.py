@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, Directory, HostKind
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.last_run import LastRun
@@ -117,13 +118,13 @@ def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             f"etcdpilot cannot upgrade etcd {first}.",
             "etcd before 3.3 can neither move the leadership nor compare the data of its members.",
-            "\n".join(("Upgrade in these steps:", *UpgradeFirst.of(wanted, first).upgrade())),
+            Remedy("Upgrade in these steps:", *UpgradeFirst.of(wanted, first).upgrade()),
             "I19",
         )
         return
     for why in refusals_as_upgrade_target(target):
         advised = good(*max(target.line, OLDEST_LINE))
-        remedy = f"Use a recommended release:\n{command(wanted, advised)}"
+        remedy = "Use a recommended release:\n" + command(wanted, advised)
         yield Refusal(f"Changing the members to etcd {target} is not possible.", why, remedy, "I19")
     if target.line > first.line:
         yield from upgrade_refusals(wanted, target, first)
@@ -152,8 +153,10 @@ def out_of_reach_refusals(
         yield Refusal(
             f"The members cannot be changed to {target} while {listed(out_of_reach)} cannot be reached.",
             "The data of every member must be checked or converted first.",
-            "Start the host, then run this again. If the machine is gone for good, replace the member first:\n"
-            f"    etcdpilot member replace {out_of_reach[0]} --host HOST",
+            Remedy(
+                "Start the host, then run this again. If the machine is gone for good, replace the member first:",
+                Command("member replace {} --host HOST", out_of_reach[0]),
+            ),
             "I19",
         )
 
@@ -166,10 +169,14 @@ def joining_refusals(
     for member in wanted.members:
         if observed.membership.state_of(member.name) not in waiting:
             continue
-        remove = f"Remove it now, and add it again after the downgrade:\n    etcdpilot member remove {member.name}"
-        finish = (
-            f"Remove {member.name} from the cluster file, and finish the downgrade:\n    etcdpilot apply\n"
-            "Add the member again afterwards."
+        remove = Remedy(
+            "Remove it now, and add it again after the downgrade:",
+            Command("member remove {}", member.name),
+        )
+        finish = Remedy(
+            f"Remove {member.name} from the cluster file, and finish the downgrade:",
+            Command("apply"),
+            "Add the member again afterwards.",
         )
         yield Refusal(
             f"{member.name} cannot join while the cluster is downgraded to {target}.",
@@ -179,11 +186,11 @@ def joining_refusals(
         )
 
 
-def command(wanted: ClusterSpec, release: Version) -> str:
+def command(wanted: ClusterSpec, release: Version) -> Advice:
     """The command that upgrades to this release. For members on this machine, it finds etcd."""
     named = isinstance(wanted.source, Directory) and wanted.kind is not HostKind.LOCAL
-    directory = " --etcd-dir DIR" if named else ""
-    return f"    etcdpilot upgrade {release}{directory}"
+    directory = "--etcd-dir DIR" if named else ""
+    return Remedy(Command("upgrade {}", release).plus(directory))
 
 
 def good(major: int, minor: int) -> Version:
@@ -212,14 +219,15 @@ def upgrade_refusals(wanted: ClusterSpec, target: Version, first: Version) -> It
         yield Refusal(
             f"etcd {first} cannot be changed to {target} in one step.",
             "Members can only work with members of the next minor release.",
-            f"Upgrade to {step} first, then continue:\n{command(wanted, good(first.major, first.minor + 1))}",
+            f"Upgrade to {step} first, then continue:\n"
+            + command(wanted, good(first.major, first.minor + 1)),
             "I19",
         )
     elif first.line == (3, 5) and first < SAFE_FOR_3_6:
         yield Refusal(
             f"etcd {first} cannot be upgraded to {target} yet.",
             f"With data of releases before {SAFE_FOR_3_6}, etcd 3.6 can bring back removed members and old learners.",
-            f"Upgrade to {SAFE_FOR_3_6} or newer first:\n{command(wanted, good(3, 5))}",
+            f"Upgrade to {SAFE_FOR_3_6} or newer first:\n" + command(wanted, good(3, 5)),
             "I20",
         )
 
@@ -236,6 +244,7 @@ def downgrade_refusals(wanted: ClusterSpec, target: Version, last: Version) -> I
         yield Refusal(
             f"etcd {last} cannot be changed to {target} in one step.",
             "Downgrades go one minor release at a time.",
-            f"Downgrade to {last.major}.{last.minor - 1} first:\n{command(wanted, good(last.major, last.minor - 1))}",
+            f"Downgrade to {last.major}.{last.minor - 1} first:\n"
+            + command(wanted, good(last.major, last.minor - 1)),
             "I19",
         )

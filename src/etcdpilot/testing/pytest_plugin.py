@@ -174,5 +174,5 @@ def _started(config: pytest.Config, **options: Any) -> LocalCluster:
     except SpecError as error:
         if config.getoption("--require-etcd") or config.getini("require_etcd"):
             pytest.fail(str(error), pytrace=False)
-        pytest.skip(f"{error.what} {error.remedy}")
+        pytest.skip(f"{error.what} " + str(error.advice))
     return cluster.__enter__()

@@ -21,6 +21,7 @@ from etcdpilot.hosts.survey import FoundEtcd
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.cluster import USUAL_NAME, HostKeys, Ssh
 from etcdpilot.model.consumers import DEFAULTS, Program
@@ -134,7 +135,10 @@ async def running_member(login: HostArgument, host: SshHost, *, to_leave: bool) 
         raise Refused(
             f"{len(found)} etcds run on {login.host}, with data in {places}.",
             why="`adopt` can only describe hosts with one etcd.",
-            remedy="Stop the one that is not needed, or write the cluster file by hand:\n    etcdpilot init HOST…",
+            remedy=Remedy(
+                "Stop the one that is not needed, or write the cluster file by hand:",
+                Command("init HOST…"),
+            ),
         )
     return member_of(login, found[0], to_leave=to_leave)
 
@@ -146,10 +150,12 @@ def member_of(login: HostArgument, found: FoundEtcd, *, to_leave: bool) -> Runni
         raise Refused(
             f"The etcd on {login.host} runs {what}.",
             why="etcdpilot can only manage members that run as systemd services.",
-            remedy="Move the cluster to other hosts, while it is in use:\n"
-            f"    etcdpilot migrate --from {login.host} … --to HOST …"
+            remedy=Remedy(
+                "Move the cluster to other hosts, while it is in use:",
+                Command("migrate --from {} … --to HOST …", login.host),
+            )
             if is_static_pod
-            else "Use it through its endpoints:\n    etcdpilot status --endpoints URL",
+            else Remedy("Use it through its endpoints:", Command("status --endpoints URL")),
         )
     options = running_options(found.process)
     return RunningMember(login, found.unit, found.user, data_of(found, options), options)
@@ -199,7 +205,10 @@ async def ask_members(
         raise ClusterFailed(
             f"{quoted(name)} does not answer.",
             why=getattr(status, "why", ""),
-            remedy="Repair the cluster first. To find out what is wrong:\n    etcdpilot doctor --endpoints URL",
+            remedy=Remedy(
+                "Repair the cluster first. To find out what is wrong:",
+                Command("doctor --endpoints URL"),
+            ),
         )
     clusters = {as_hex(status.header.cluster_id) for status in statuses.values()}
     if len(clusters) > 1:
@@ -230,6 +239,8 @@ def require_all(members: Sequence[RunningMember], listed_members: Sequence[Membe
         raise Refused(
             f"The cluster has more members: {urls}.",
             why="The cluster file must contain all members, because `apply` removes the others.",
-            remedy="Run this again with all hosts. If a member is gone for good, remove it first:\n"
-            "    etcdpilot member remove NAME --endpoints URL",
+            remedy=Remedy(
+                "Run this again with all hosts. If a member is gone for good, remove it first:",
+                Command("member remove NAME --endpoints URL"),
+            ),
         )

@@ -12,9 +12,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from etcdpilot.etcd import discovery
+from etcdpilot.applying import discovery
 from etcdpilot.etcd.client import Client
 from etcdpilot.libs.identifiers import as_hex, member_id
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.bootstrap import ResolvedBootstrap, of_file, runs_discovery_itself
 from etcdpilot.model.cluster import ClusterSpec, Discovery, MemberSpec
 from etcdpilot.model.errors import Refused
@@ -142,11 +143,16 @@ def require_room(wanted: ClusterSpec, token: str, there: discovery.Registered) -
             why="The cluster would wait for the missing members and never start."
             if few
             else "The additional members could not join.",
-            remedy=f"Create a token for {len(wanted.members)} members, and write it into the cluster file:\n"
-            "    etcdpilot discovery new --help"
+            remedy=Remedy(
+                f"Create a token for {len(wanted.members)} members, and write it into the cluster file:",
+                Command("discovery new --help"),
+            )
             if few
-            else f"Start with {there.size} members in the cluster file. When the cluster runs, add each further member:\n"
-            "    etcdpilot member add NAME HOST",
+            else Remedy(
+                f"Start with {there.size} members in the cluster file. When the cluster runs, add each further "
+                "member:",
+                Command("member add NAME HOST"),
+            ),
         )
     own = {id_of(member, token) for member in wanted.members}
     if any(each not in own for each, _ in there.members):

@@ -15,6 +15,7 @@ from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.comparison import Effort
 from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.evidence import DesiredState, HostEvidence
@@ -280,7 +281,7 @@ def still_installed(
             machine.host,
             "The member on this host was removed from the cluster, but its etcd is still installed there.",
             "This etcd may wait for the other members at every boot, and then the host does not finish its boot.",
-            f"Remove it from this host:\n    etcdpilot destroy --host {machine.host}",
+            Remedy("Remove it from this host:", Command("destroy --host {}", machine.host)),
         )
         for machine, host in hosts.items()
         if machine not in wanted.former

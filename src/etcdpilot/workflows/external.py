@@ -9,6 +9,7 @@ from pathlib import Path
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.etcd.errors import TlsProblem, Unavailable
 from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.cluster import ClientAccess
 from etcdpilot.model.errors import SpecError
 from etcdpilot.observing.external import FoundCluster, find_cluster
@@ -60,7 +61,7 @@ async def open_endpoints(config: ClientConfig) -> AsyncIterator[ClusterConnectio
         yield connection
     except Unavailable as error:
         if instead := option_for(error):
-            error.what, error.remedy = f"Could not connect to {error.endpoint}.", instead
+            error.what, error.advice = f"Could not connect to {error.endpoint}.", Remedy(instead)
         raise
     finally:
         await connection.close()

@@ -13,6 +13,7 @@ from typing import Any
 
 from etcdpilot.clusterfile.edit import add_member, remove_member
 from etcdpilot.clusterfile.write import HostArgument, read_hosts
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
@@ -72,8 +73,11 @@ def require_hosts(wanted: ClusterSpec) -> None:
         return
     raise SpecError(
         f"{wanted.name} runs on this machine, so it cannot be moved to other hosts.",
-        remedy="Build a cluster on the hosts, and restore a backup there:\n"
-        "    etcdpilot init HOST… > cluster.yaml\n    etcdpilot restore FILE --of-another-cluster",
+        remedy=Remedy(
+            "Build a cluster on the hosts, and restore a backup there:",
+            Command("init HOST… > cluster.yaml"),
+            Command("restore FILE --of-another-cluster"),
+        ),
     )
 
 

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.etcd.watch import Watcher
+from etcdpilot.model.advice import Command
 from etcdpilot.model.answers import WatchEvent
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.host_checks import percentile
@@ -78,7 +79,7 @@ async def load_of_others(client: Client) -> float | None:
             raise Refused(
                 f"etcd has raised an alarm: {alarms[0].type.value}. Nothing was measured.",
                 why="It refuses writes, or members hold different data.",
-                remedy="See what to do about it: etcdpilot doctor",
+                remedy="See what to do about it: " + Command("doctor"),
             )
     member = client.at(client.endpoints[0])
     try:

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import Archive, Directory
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.releases.local_binaries import PROGRAMS
@@ -57,5 +58,5 @@ def require_same_files(then: Mapping[str, str], now: Mapping[str, str]) -> None:
             raise StalePlanError(
                 "The saved plan is out of date. Nothing was done.",
                 why=f"Since it was made, {title} has changed.",
-                remedy="Create a new plan and check it:\n    etcdpilot plan --out plan.json",
+                remedy=Remedy("Create a new plan and check it:", Command("plan --out plan.json")),
             )

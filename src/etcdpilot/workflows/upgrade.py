@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.clusterfile.edit import set_option, set_source_directory, set_version
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import Archive, ClusterSpec, Directory, Package, Wheel
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd_options import available
@@ -93,8 +94,10 @@ def find_directory(wanted: ClusterSpec, version: Version) -> str:
         assert isinstance(wanted.source, Directory)
         raise SpecError(
             f"{wanted.name} runs the etcd that you have chosen, in {wanted.source.path}.",
-            remedy=f"Name the directory that contains etcd {version}:\n"
-            f"    etcdpilot upgrade {version} --etcd-dir DIRECTORY",
+            remedy=Remedy(
+                f"Name the directory that contains etcd {version}:",
+                Command("upgrade {} --etcd-dir DIRECTORY", version),
+            ),
         )
     return str(find_release(version, HERE).directory)
 

@@ -11,13 +11,14 @@ import click
 from etcdpilot.cli.backup.prune import prune_store
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
+from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import BackupLocation, find_where, with_target
 from etcdpilot.console.selecting import (
     with_file,
     with_output,
 )
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean, mark
+from etcdpilot.model.advice import Command, Remedy
 
 if TYPE_CHECKING:
     pass
@@ -49,8 +50,11 @@ def collect(
         )
     elif not kept and not failed:
         say(
-            "The members have no new snapshots. They take the next ones as the schedule says. To take a backup now:\n"
-            "    etcdpilot backup save"
+            Remedy(
+                "The members have no new snapshots. They take the next ones as the schedule says. To take a backup "
+                "now:",
+                Command("backup save"),
+            )
         )
     sys.exit(1 if failed else 0)
 

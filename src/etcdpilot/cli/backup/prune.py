@@ -19,6 +19,7 @@ from etcdpilot.console.suggestions import say
 from etcdpilot.libs.snapshot.values import (
     RetentionPolicy,
 )
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
@@ -102,8 +103,10 @@ async def prune_store(where: BackupLocation, policy: RetentionPolicy | None, *, 
     if wanted is None:
         raise SpecError(
             "Nothing was deleted, because no option or setting tells how many backups to keep.",
-            remedy="Set `backup: {keep: {daily: 7}}` in the cluster file, or run for example:\n"
-            "    etcdpilot backup prune --keep-last 7",
+            remedy=Remedy(
+                "Set `backup: {keep: {daily: 7}}` in the cluster file, or run for example:",
+                Command("backup prune --keep-last 7"),
+            ),
         )
     every = policy is not None
     return await prune(

@@ -19,6 +19,7 @@ from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened,
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.selecting import SelectedCluster, with_file, with_output
 from etcdpilot.console.text import clean
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import note_scheduled_run
@@ -95,7 +96,7 @@ def store_for(
         raise SpecError(
             "The name of the file for the backup is missing.",
             why="Backups have a place of their own only if there is a cluster file.",
-            remedy="Add the name:\n    etcdpilot backup save FILE",
+            remedy=Remedy("Add the name:", Command("backup save FILE")),
         )
     return open_store(url)
 

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.selecting import select_cluster, with_file, with_output
 from etcdpilot.console.text import clean, mark
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
@@ -121,8 +122,10 @@ def part(text: str) -> tuple[str, str]:
 
 
 def as_text(issued: IssuedClient, options: ClientOptions, wanted: ClusterSpec) -> str:
-    paths = (options.certificate, options.key, options.trusted)
-    certificate, key, trusted = (shlex.quote(str(path)) for path in paths)
+    get = Command("kv get KEY --endpoints {}", ",".join(wanted.client_urls))
+    get = get.plus(
+        "--cacert {} --cert {} --key {}", options.trusted, options.certificate, options.key
+    )
     user = "" if issued.common_name else ", without a common name"
     files = f"{options.certificate}, {options.key} and {options.trusted}"
     access = []
@@ -136,8 +139,7 @@ def as_text(issued: IssuedClient, options: ClientOptions, wanted: ClusterSpec) -
             f"valid until {issued.not_after[:10]}: {clean(files)}",
             *access,
             "Read a key with it:",
-            f"    etcdpilot kv get KEY --endpoints {','.join(wanted.client_urls)} \\",
-            f"        --cacert {clean(trusted)} --cert {clean(certificate)} --key {clean(key)}",
+            f"    {shown(get)}",
         ]
     )
 

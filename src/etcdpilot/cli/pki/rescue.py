@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import (
     Terminal,
     confirm,
@@ -17,7 +18,7 @@ from etcdpilot.console.dialog import (
 )
 from etcdpilot.console.options import DIFF, EVENTS, YES
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
-from etcdpilot.console.suggestions import say
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.consumer_steps import UpdateConsumer
 from etcdpilot.model.errors import Refused
 
@@ -97,13 +98,13 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
     )
 
 
-def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> str:
-    lines = ["", "Check it:    etcdpilot health"]
+def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> Advice:
+    lines: list[Advice | Command] = ["\nCheck it:    " + Command("health")]
     if new_ca:
         who = "Every other client" if chosen.wanted.consumers else "Every client"
         lines += [
             f"{who} must trust the new authority ({Path(chosen.state) / 'ca.crt'}) and needs a new certificate:",
-            "    etcdpilot pki client NAME --out DIR",
-            "Keep a copy of the new CA keys elsewhere:    etcdpilot state export FILE",
+            Command("pki client NAME --out DIR"),
+            "Keep a copy of the new CA keys elsewhere:    " + Command("state export FILE"),
         ]
-    return "\n".join(lines)
+    return Remedy(*lines)

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.certificates import CLIENTS_READY
 from etcdpilot.console.dialog import (
     Terminal,
@@ -18,6 +17,7 @@ from etcdpilot.console.options import DIFF, EVENTS
 from etcdpilot.console.selecting import select_cluster, with_file, with_output
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import wrapped
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.rotation import PHASES, RotationPhase
 
 if TYPE_CHECKING:
@@ -103,14 +103,15 @@ def rotate_ca(
     asyncio.run(execute(chosen.file, chosen.state, rotation.stage(), terminal))
 
 
-def next_phase(command: str, ready: str, *, asks: bool) -> str:
+def next_phase(ready: str, *, asks: bool) -> Remedy:
     """`asks`: the question whether to begin the next phase follows."""
     if asks:
-        return (
+        return Remedy(
             f"Answer y once {ready}. Until then, no other command can change the cluster. "
-            f"Or answer n, and continue later with:\n    {command}"
+            f"Or answer n, and continue later with:",
+            Command("pki rotate-ca"),
         )
-    return f"Once {ready}:\n    {command}"
+    return Remedy(f"Once {ready}:", Command("pki rotate-ca"))
 
 
 def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
@@ -120,12 +121,12 @@ def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
     behind = progress.behind
     match progress.phase:
         case RotationPhase.TRUSTING:
-            text_lines = [
+            text_lines: list[Advice] = [
                 "Phase 1 of 3 is done: every member trusts the old and the new authority. The old one still signs.",
                 f"Every client must also trust both. Give it this file: {progress.ca_file}",
                 *map(trust_line, progress.trust),
                 *RESTART,
-                next_phase("etcdpilot pki rotate-ca", "your programs have it", asks=asks),
+                next_phase("your programs have it", asks=asks),
             ]
         case RotationPhase.ISSUING:
             new = [each.client for each in progress.trust if each.client not in behind]
@@ -133,13 +134,11 @@ def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
                 "Phase 2 of 3 is done: every member shows a certificate of the new authority. The old one is still trusted.",
                 *(with_new_certificates(new) if new else []),
                 *(["Issue new certificates for these programs:"] if behind else []),
-                *(f"    {shown(client.renewal)}" for client in behind),
+                *(Remedy(client.renewal) for client in behind),
                 "If other programs use the cluster, issue new certificates for them too:",
-                "    etcdpilot pki client NAME --out DIR",
+                Remedy(Command("pki client NAME --out DIR")),
                 *RESTART,
-                next_phase(
-                    "etcdpilot pki rotate-ca", "your programs have new certificates", asks=asks
-                ),
+                next_phase("your programs have new certificates", asks=asks),
             ]
         case None:
             text_lines = [
@@ -147,10 +146,12 @@ def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
                 f"{progress.retired}.",
                 f"Where programs have a `ca.crt` with the old authorities, replace it with this one: {progress.ca_file}",
                 *map(trust_line, progress.trust),
-                "Keep a copy of the new CA keys elsewhere:    etcdpilot state export FILE",
+                "Keep a copy of the new CA keys elsewhere:    " + Command("state export FILE"),
             ]
         case _:
-            text_lines = ["The rotation is not finished. Go on with:    etcdpilot pki rotate-ca"]
+            text_lines = [
+                "The rotation is not finished. Go on with:    " + Command("pki rotate-ca")
+            ]
     return "\n".join(["", *(wrapped("", line) for line in text_lines)])
 
 

@@ -11,6 +11,7 @@ import click
 from etcdpilot.cli.doctor import find_diagnosis, once
 from etcdpilot.console import documents
 from etcdpilot.console import maintenance as texts
+from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import (
     ExternalCluster,
     carry_out_on,
@@ -25,7 +26,7 @@ from etcdpilot.console.selecting import (
     with_file,
     with_output,
 )
-from etcdpilot.console.suggestions import say
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.maintenance import Task, TaskResult
 
 if TYPE_CHECKING:
@@ -105,7 +106,7 @@ def run(
     elif alone:
         say(texts.needs_text(record, proposals))
     else:
-        say("Another run is at work. To see what it has done:\n    etcdpilot upkeep status")
+        say(Remedy("Another run is at work. To see what it has done:", Command("upkeep status")))
     sys.exit(1 if alone and (record.troubles or proposals) else 0)
 
 

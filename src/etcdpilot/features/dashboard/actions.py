@@ -132,13 +132,9 @@ def suggested_action(remedy: Advice) -> Action | None:
     return next(filter(None, map(action_of, complete)), None)
 
 
-def command_of(run: RecordedRun) -> Command:
-    return Command("{}", run.command.split())
-
-
 def continuation(run: RecordedRun) -> Action | None:
     """What finishes a run that was interrupted, without doing again what is done."""
-    action = action_of(command_of(run))
+    action = action_of(Command.recorded(run.command))
     if action is not None and action.do == "upgrade":
         return Action("apply")  # the cluster file has the new release already
     if action is None or action.do not in ("restart", "defrag"):

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.files.permissions import is_trusted, require_private, require_trusted
-from etcdpilot.model.advice import remedy_fields, rendered
+from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.maintenance import Outcome, Task, TaskResult
 from etcdpilot.model.sentences import clean
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 PATIENCE = 60.0  # seconds for one message
 LONGEST = 10_000  # characters in a variable; Linux refuses too long ones
 OWN = "ETCDPILOT_"  # variables that may be passphrases, which no other program gets
-AGAIN = "After correcting it, send the messages again:\n    etcdpilot upkeep run --only notify"
+AGAIN = Remedy("After correcting it, send the messages again:", Command("upkeep run --only notify"))
 
 
 async def notify(cluster: MaintainedCluster) -> TaskResult:
@@ -133,7 +133,10 @@ def send_with_apprise(file: str, notice: Notice, cluster: MaintainedCluster) -> 
     except ImportError:
         raise SpecError(
             "apprise is not installed, so no message was sent.",
-            remedy="Install it next to etcdpilot:\n    pip install 'etcdpilot[notify]'",
+            remedy=Remedy(
+                "Install it next to etcdpilot:",
+                Command.shell("pip install {}", "etcdpilot[notify]"),
+            ),
         ) from None
     try:
         require_private(Path(file), "the addresses")  # they contain passwords

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.clusterfile import edit as edit_file
-from etcdpilot.model.advice import UNSELECTED
+from etcdpilot.model.advice import UNSELECTED, Command, Remedy, mention
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.upkeep import CompactHistory
@@ -156,7 +156,7 @@ def what_was_done(plan: Plan | None) -> list[str]:
     titles = [each.step.title for each in plan.steps]
     if plan.new_client_urls:
         titles.append(
-            "the client URLs have changed, so give your programs the new ones (`etcdpilot env`)"
+            f"the client URLs have changed, so give your programs the new ones ({mention('env')})"
         )
     return titles
 
@@ -231,7 +231,10 @@ def replace_dead_member(change: AutomaticChange) -> Change:
             raise SpareUnusable(
                 name,
                 f"The spare host {host} for {name} cannot be reached.",
-                remedy=f"Make it reachable, or use another host:\n    etcdpilot member replace {name} --host HOST",
+                remedy=Remedy(
+                    "Make it reachable, or use another host:",
+                    Command("member replace {} --host HOST", name),
+                ),
             )
         return replace(found, refusals=(*found.refusals, *other_changes(found, name)))
 
@@ -242,8 +245,11 @@ def abandoned(name: str) -> Refused:
     """The next `apply` would replace a member that works."""
     return Refused(
         f"{name} answers again, but the cluster file still replaces it.",
-        remedy=f"To keep {name}, write its old `host` into the cluster file again, and delete its `retire`.\n"
-        "To replace it:\n    etcdpilot apply",
+        remedy=Remedy(
+            f"To keep {name}, write its old `host` into the cluster file again, and delete its `retire`.\nTo replace "
+            "it:",
+            Command("apply"),
+        ),
     )
 
 

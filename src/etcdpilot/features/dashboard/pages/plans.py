@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.certificates import question_about_clients
 from etcdpilot.console.text import plural
-from etcdpilot.features.dashboard.actions import Action, command_of, continuation
+from etcdpilot.features.dashboard.actions import Action, continuation
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import (
     Page,
@@ -114,7 +114,7 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
     document = run_document(run, cluster)
     if left is not None:
         document["error"] = [left.what, left.why, rendered(left.advice, cluster.selection)]
-    return Page(run.command, parts, document, command_of(run))
+    return Page(run.command, parts, document, Command.recorded(run.command))
 
 
 def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
