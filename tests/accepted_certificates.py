@@ -17,6 +17,8 @@ from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_han
 from etcdpilot.pki.authority import Authority, issue, load_authority, make_authority
 from etcdpilot.pki.reading import read_certificate
 from etcdpilot.state.directory import KeptPair, StateFolder
+from etcdpilot.state.records import AUTHORITIES, ISSUED
+from tests.states import writing
 
 CLIENT, PEER = "client-ca", "peer-ca"
 Urls = Iterable[tuple[str, str]]  # name of the CA, URL of a listener
@@ -84,8 +86,8 @@ def old_authorities(state: StateFolder, days: int = 30, **lifetime: int) -> None
             name, f"old {name}", lifetime=timedelta(**(lifetime or {"days": 3650}))
         )
         made = make_authority(spec, datetime.now(UTC) - timedelta(days=days))
-        state.write_authority(
-            name, KeptPair(made.certificate_pem.decode(), made.key_pem().decode())
+        writing(state).write_pair(
+            AUTHORITIES.pair(name), KeptPair(made.certificate_pem.decode(), made.key_pem().decode())
         )
 
 
@@ -101,5 +103,7 @@ def ended(state: StateFolder, certificate: bytes, authority: str) -> tuple[bytes
     signer = load_authority(pair.certificate.encode(), pair.key.encode())
     made = issue(signer, spec, datetime.now(UTC) - timedelta(days=3))
     digest = hashlib.sha256(made.key_pem).hexdigest()
-    state.note_keys(((read_certificate(made.certificate_pem).fingerprint, digest),))
+    writing(state).write(
+        ISSUED, (*state.read(ISSUED), (read_certificate(made.certificate_pem).fingerprint, digest))
+    )
     return made.certificate_pem, made.key_pem

@@ -17,11 +17,13 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.observing.recorded_state import authority, credentials, remember
 from etcdpilot.pki.authority import issue, load_authority, make_authority
 from etcdpilot.pki.keys import key_pem
-from etcdpilot.state.directory import IDENTITY, Identity, KeptPair, StateFolder
+from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import export_state, import_state, opened_export
 from etcdpilot.state.lock import locked
+from etcdpilot.state.records import AUTHORITIES, IDENTITY, Identity
 from tests.etcd_versions import every_line
 from tests.local.commands import Folder
+from tests.states import writing
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 DAMAGES = {
@@ -38,11 +40,12 @@ def state(tmp_path: Path) -> StateFolder:
     made = make_authority(AuthoritySpec("client-ca", "client-ca"), NOW)
     issued = issue(made, CertificateSpec.of_client("root"), NOW)
     state = StateFolder(tmp_path / "state")
-    state.write_identity(Identity("dev", "token", "ab", (), formed=True))
-    state.write_authority(
-        "client-ca", KeptPair(made.certificate_pem.decode(), key_pem(made.key).decode())
+    writing(state).write(IDENTITY, Identity("dev", "token", "ab", (), formed=True))
+    writing(state).write_pair(
+        AUTHORITIES.pair("client-ca"),
+        KeptPair(made.certificate_pem.decode(), key_pem(made.key).decode()),
     )
-    state.write_operator(
+    writing(state).write_operator(
         KeptPair(issued.certificate_pem.decode(), issued.key_pem.decode()),
         made.certificate_pem.decode(),
     )
@@ -78,9 +81,9 @@ def test_a_run_that_is_killed_between_key_and_certificate_of_the_operator_leaves
         write_private(path, data)
 
     with monkeypatch.context() as patched:
-        patched.setattr("etcdpilot.state.directory.write_private", killed_before_the_certificate)
+        patched.setattr("etcdpilot.state.store.write_private", killed_before_the_certificate)
         with pytest.raises(KeyboardInterrupt):
-            state.write_operator(new, state.client_ca.read_text())
+            writing(state).write_operator(new, state.client_ca.read_text())
     found = credentials(state)
     assert found is not None and found.certificate == issued.certificate_pem
     with locked(state, "apply", NOW):
@@ -111,20 +114,20 @@ def test_an_export_brings_back_what_is_damaged_and_the_identity_too(state: State
     found = opened_export(export_state(state, "passphrase"), "passphrase", "file")
     for name in found:
         (state.root / name).write_bytes(b"\xff")
-    before = import_state(state, "dev", found, "file")
+    before = import_state(writing(state), "dev", found, "file")
     assert {name: (state.root / name).read_bytes() for name in found} == found
-    assert before is not None and (before / IDENTITY).read_bytes() == b"\xff"
+    assert before is not None and (before / IDENTITY.name).read_bytes() == b"\xff"
 
 
 def test_no_import_overwrites_files_that_an_earlier_one_has_saved(state: StateFolder) -> None:
     found = opened_export(export_state(state, "passphrase"), "passphrase", "file")
     saved = []
     for content in (b"1", b"2", b"3"):
-        (state.root / IDENTITY).write_bytes(content)
-        saved.append(import_state(state, "dev", found, "file"))
+        (state.root / IDENTITY.name).write_bytes(content)
+        saved.append(import_state(writing(state), "dev", found, "file"))
         if content == b"2":
             shutil.rmtree(saved[0] or "")
-    assert saved[1] is not None and (saved[1] / IDENTITY).read_bytes() == b"2"
+    assert saved[1] is not None and (saved[1] / IDENTITY.name).read_bytes() == b"2"
 
 
 @pytest.mark.local

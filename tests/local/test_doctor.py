@@ -40,6 +40,7 @@ from tests.local.real_faults import (
     is_as_expected,
     settled,
 )
+from tests.states import writing
 
 pytestmark = pytest.mark.local
 
@@ -76,7 +77,7 @@ def test_a_change_in_progress_is_not_reported_as_interrupted(tmp_path: Path) -> 
         cluster.begin_with(1, "--etcd", str(usual_binaries()[-1].etcd))
         other_option(cluster)
         state, now = StateFolder(cluster.state), datetime.now(UTC)
-        Journal(state.journal, "run", "me").write("started", "Restart etcd-0", now)
+        Journal(writing(state), "run", "me").write("started", "Restart etcd-0", now)
         with recorded(state, "apply", lambda: now) as run:
             run.begin(Plan("dev", Membership(), ()))
             during = cluster.run("doctor", "-o", "json", code=None).document["findings"]

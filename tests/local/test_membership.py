@@ -20,6 +20,7 @@ from etcdpilot.workflows import opening, operations
 from tests.etcd_versions import Etcd, all_versions
 from tests.extent import LONG
 from tests.local.changing import EVERY_MOMENT, Cluster, had_quorum
+from tests.states import writing
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240)]
 
@@ -418,7 +419,7 @@ def test_the_present_leader_hands_over_before_its_restart_even_if_it_changed_sin
 
 async def restart_alone(cluster: Cluster, name: str) -> None:
     wanted, _ = opening.read_file(cluster.file)
-    async with opening.open_cluster(wanted, cluster.state) as site:
+    async with opening.open_cluster(wanted, writing(cluster.state)) as site:
         start = (await opening.look(site, opening.record_identity(site))).observed.membership
         steps = tuple(proof.planned_steps((RestartMember(name, "the test wants it"),), start))
         async for event in operations.apply(site, Plan(wanted.name, start, steps)):

@@ -39,6 +39,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import password_of, password_path, provide_password
 from tests.local.another_user import NOBODY, as_root, give_to_nobody
 from tests.local.commands import Folder
+from tests.states import writing
 from tests.unit.clusters import cluster
 
 
@@ -372,9 +373,9 @@ def test_a_password_of_a_user_of_etcd_must_be_private_too_and_is_never_shared(
     file.write_text("s3cret\n")
     file.chmod(0o644)
     with pytest.raises(SpecError, match="Other users can read the password of jo"):
-        password_of(tmp_path, UserSpec("jo", (), Login.PASSWORD, str(file)))
+        password_of(StateFolder(tmp_path), UserSpec("jo", (), Login.PASSWORD, str(file)))
     users = [UserSpec(name, (), Login.PASSWORD) for name in ("a/b", "a_b", "root", "Root")]
-    assert len({provide_password(tmp_path, user) for user in users}) == 4
+    assert len({provide_password(writing(tmp_path), user) for user in users}) == 4
     # Also if the file system ignores case, as on macOS.
     assert len({password_path(tmp_path, user).name.lower() for user in users}) == 4
 
@@ -386,10 +387,10 @@ def test_root_takes_no_password_from_a_file_of_another_user(tmp_path: Path) -> N
     file.write_text("s3cret\n")
     file.chmod(0o600)
     user = UserSpec("jo", (), Login.PASSWORD, str(file))
-    assert password_of(tmp_path, user) == "s3cret"
+    assert password_of(StateFolder(tmp_path), user) == "s3cret"
     give_to_nobody(file)
     with pytest.raises(SpecError, match="Other users can change the password of jo"):
-        password_of(tmp_path, user)
+        password_of(StateFolder(tmp_path), user)
 
 
 async def test_passphrases_are_not_passed_on_to_other_programs(

@@ -83,7 +83,7 @@ def test_entries_behind_a_damaged_record_are_given_up_only_with_the_flag(
     refused = cluster.run("recover", "quorum", "--yes", code=3).err
     assert "the WAL of etcd-0 goes up to index" in " ".join(refused.split())
     assert cluster.identities() == before and not cluster.members()
-    assert not (cluster.state / "restore.json").exists()
+    assert not (cluster.state / "operations.json").exists()
 
     advice = next(line for line in refused.splitlines() if "--accept-data-loss" in line)
     said = cluster.run(*shlex.split(advice)[1:], "--yes").out

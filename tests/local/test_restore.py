@@ -172,7 +172,7 @@ def test_restore_refuses_a_damaged_snapshot_before_it_changes_anything(
         "✗ The snapshot missing.db does not exist"
     )
     assert cluster.pids() == before and cluster.renamed_data_directories() == []
-    assert not (cluster.state / "restore.json").exists()
+    assert not (cluster.state / "operations.json").exists()
     # With these options, two of them are accepted.
     cluster.run("restore", "copied.db", "--without-checksum", "--yes")
     require_healthy(cluster, 1)
@@ -336,7 +336,7 @@ def test_restore_asks_for_confirmation(cluster: Restoring) -> None:
         "no member etcd-7"
         in cluster.run("restore", "s.db", "--yes", "--lost", "etcd-7", code=2).err
     )
-    assert cluster.pids() == before and not (cluster.state / "restore.json").exists()
+    assert cluster.pids() == before and not (cluster.state / "operations.json").exists()
 
 
 @in_the_long_form
@@ -346,7 +346,7 @@ def test_a_second_restore_is_refused_and_names_the_first(cluster: Restoring) -> 
     first = cluster.begin("restore", "s.db", "--yes")
     try:
         deadline = time.monotonic() + 20
-        while not (cluster.state / "restore.json").exists():
+        while not (cluster.state / "operations.json").exists():
             assert time.monotonic() < deadline and first.poll() is None
             time.sleep(0.01)
         assert (

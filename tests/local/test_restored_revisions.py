@@ -11,7 +11,7 @@ from etcdpilot.etcd.errors import Compacted
 from etcdpilot.model.restoring import can_bump
 from etcdpilot.model.versions import Version
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import read_restore
+from etcdpilot.state.restores import last_restore
 from tests.etcd_versions import Etcd, all_versions, every_line
 from tests.extent import LONG
 from tests.local.changing import KILLED
@@ -69,7 +69,7 @@ def test_each_restore_goes_above_the_one_before(cluster: Restoring, etcd: Etcd) 
     seen = write(cluster)
     if not can_bump(Version.parse(etcd.version)):
         # The restore skips this comparison if the member gives no hash for its first revision.
-        hashed = read_restore(StateFolder(cluster.state)).source.keys_hash
+        hashed = last_restore(StateFolder(cluster.state)).source.keys_hash
         found = cluster.run_with_client(lambda c: c.maintenance.hash_of_keys(hashed.revision))
         assert (found.hash, found.compact_revision) == (hashed.hash, hashed.compact_revision)
     cluster.run("backup", "verify", str(saved(cluster, "last.db")))
@@ -101,7 +101,7 @@ def test_revisions_that_the_cluster_has_left_behind_still_count(cluster: Restori
         (cluster.state / name).unlink()
     seen = restores_above(cluster, seen, "s.db")
     cluster.run("restore", "s.db", "--keep-revisions", "--yes")
-    (cluster.state / "restore.json").unlink()  # an export does not have it
+    (cluster.state / "restore.json").unlink()  # the exports of earlier releases lack it
     restores_above(cluster, seen, "s.db")
 
 

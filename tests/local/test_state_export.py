@@ -11,22 +11,24 @@ import pytest
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.state import sealed_copy
-from etcdpilot.state.directory import Identity, KeptPair, StateFolder
+from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import MAGIC, cipher, export_state, import_state, opened_export
+from etcdpilot.state.records import ADDRESSES, AUTHORITIES, IDENTITY, ISSUED, Identity
 from etcdpilot.state.restores import note_former
 from etcdpilot.workflows.take_over import newest_of_cluster, stored_copies
+from tests.states import writing
 
-IDENTITY = Identity("prod", "token", "ab", (("a", "01"),), formed=True)
+PROD = Identity("prod", "token", "ab", (("a", "01"),), formed=True)
 
 
 @pytest.fixture
 def state(tmp_path: Path) -> StateFolder:
-    made = StateFolder(tmp_path / "one")
-    made.write_identity(IDENTITY)
-    made.write_authority("peer-ca", KeptPair("certificate", "key of the authority"))
+    made = writing(tmp_path / "one")
+    made.write(IDENTITY, PROD)
+    made.write_pair(AUTHORITIES.pair("peer-ca"), KeptPair("certificate", "key of the authority"))
     made.write_operator(KeptPair("own", "own key"), "trusted")
-    made.note_keys((("fingerprint", "hash"),))
-    made.write_addresses({"a": ("eth0", "10.0.0.1")})
+    made.write(ISSUED, (*made.read(ISSUED), ("fingerprint", "hash")))
+    made.write(ADDRESSES, {"a": ("eth0", "10.0.0.1")})
     (made.root / "lock").touch()
     (made.root / "members").mkdir()
     (made.root / "members" / "data").write_text("not part of it")
@@ -44,12 +46,12 @@ def test_what_is_exported_is_there_again_after_the_import(
 ) -> None:
     sealed = export_state(state, "pässphrase")
     assert b"key of the authority" not in sealed and b"prod" not in sealed
-    other = StateFolder(tmp_path / "two")
+    other = writing(tmp_path / "two")
     import_state(other, "prod", opened_export(sealed, "pässphrase", "file"), "file")
     there = contents(state.root)
     del there["lock"], there["members/data"]
     assert contents(other.root) == there
-    assert other.identity() == IDENTITY and other.authority("peer-ca") == state.authority("peer-ca")
+    assert other.identity() == PROD and other.authority("peer-ca") == state.authority("peer-ca")
     assert all(path.stat().st_mode & 0o077 == 0 for path in other.root.rglob("*.key"))
 
 
@@ -83,7 +85,7 @@ def test_an_import_writes_nothing_but_a_state(name: str) -> None:
 
 def test_an_empty_state_directory_cannot_be_exported(tmp_path: Path) -> None:
     with pytest.raises(SpecError, match="does not contain the state"):
-        export_state(StateFolder(tmp_path), "p")
+        export_state(writing(tmp_path), "p")
 
 
 def test_the_state_of_another_cluster_is_never_written_over(
@@ -91,13 +93,13 @@ def test_the_state_of_another_cluster_is_never_written_over(
 ) -> None:
     found = opened_export(export_state(state, "p"), "p", "file")
     with pytest.raises(SpecError, match="prod"):
-        import_state(StateFolder(tmp_path / "two"), "dev", found, "file")
-    other = StateFolder(tmp_path / "two")
-    other.write_identity(Identity("prod", "another token", "cd", (), formed=False))
+        import_state(writing(writing(tmp_path / "two")), "dev", found, "file")
+    other = writing(tmp_path / "two")
+    other.write(IDENTITY, Identity("prod", "another token", "cd", (), formed=False))
     import_state(other, "prod", found, "file")  # this cluster was never created, so nothing is lost
-    assert other.identity() == IDENTITY
-    third = StateFolder(tmp_path / "three")
-    third.write_identity(Identity("prod", "another token", "cd", (), formed=True))
+    assert other.identity() == PROD
+    third = writing(tmp_path / "three")
+    third.write(IDENTITY, Identity("prod", "another token", "cd", (), formed=True))
     with pytest.raises(Refused):
         import_state(third, "prod", found, "file")
 
@@ -110,7 +112,7 @@ def test_an_import_keeps_newer_keys_and_removes_files_that_are_not_in_the_copy(
     found = opened_export(export_state(state, "p"), "p", "file")
     for number in (1, 2):
         new = KeptPair("certificate", f"key {number}")
-        state.write_authority("peer-ca", new)
+        state.write_pair(AUTHORITIES.pair("peer-ca"), new)
         (state.root / "rotation.json").write_text("damaged")
         before = import_state(state, "prod", found, "file")
         assert state.rotation() is None
@@ -122,11 +124,11 @@ def test_the_state_from_after_a_restore_replaces_the_one_from_before(
     state: StateFolder, tmp_path: Path
 ) -> None:
     """Another machine has restored the cluster."""
-    note_former(state, IDENTITY, "2030-01-01")
-    state.write_identity(replace(IDENTITY, token="new"))
+    note_former(state, PROD, "2030-01-01")
+    state.write(IDENTITY, replace(PROD, token="new"))
     found = opened_export(export_state(state, "p"), "p", "file")
-    other = StateFolder(tmp_path / "two")
-    other.write_identity(IDENTITY)
+    other = writing(tmp_path / "two")
+    other.write(IDENTITY, PROD)
     import_state(other, "prod", found, "file")
     assert other.identity() == state.identity()
 
@@ -134,9 +136,9 @@ def test_the_state_from_after_a_restore_replaces_the_one_from_before(
 async def test_an_older_copy_of_the_state_directory_is_used_if_the_newest_is_damaged(
     tmp_path: Path,
 ) -> None:
-    state, store = StateFolder(tmp_path / "state"), DirectoryStore(tmp_path / "store")
-    state.make()
-    state.write_identity(Identity("prod", "t", "c", (), formed=True))
+    state, store = writing(tmp_path / "state"), DirectoryStore(tmp_path / "store")
+    state.store.make()
+    state.write(IDENTITY, Identity("prod", "t", "c", (), formed=True))
     private, public = sealed_copy.new_key()
     whole = sealed_copy.seal_state(state, public)
     await store.put("prod/1.state", whole)

@@ -21,6 +21,7 @@ from etcdpilot.model.answers import Alarm, AlarmType
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import KeptPair, StateFolder
+from etcdpilot.state.records import AUTHORITIES
 from etcdpilot.state.sealed_copy import generation_of, key_of_passphrase, seal_state
 from etcdpilot.testing.crash_injection import later
 from etcdpilot.workflows import opening
@@ -29,6 +30,7 @@ from tests.extent import LONG
 from tests.local.changing import EVERY_MOMENT
 from tests.local.commands import Folder
 from tests.local.raw_etcd import free_ports
+from tests.states import writing
 
 pytestmark = pytest.mark.local
 if not usual_lines():
@@ -256,15 +258,15 @@ def forge_a_copy(dev: Folder) -> None:
     and the token."""
     wanted, _ = opening.read_file(dev.path / "cluster.yaml")
     own, forged = dev.path / ".etcdpilot" / "dev", StateFolder(dev.path / "forged")
-    forged.make()
+    forged.store.make()
     shutil.copy(own / "identity.json", forged.root)
     now = datetime.now(UTC)
     for name in StateFolder(own).authorities():
         made = make_authority(authority_spec(name, wanted), now)
         pair = KeptPair(made.certificate_pem.decode(), made.key_pem().decode())
-        forged.write_authority(name, pair)
-    write_operator(wanted, forged, now)
-    begin_generation(forged, 0, now)  # so that it is the newest copy
+        writing(forged).write_pair(AUTHORITIES.pair(name), pair)
+    write_operator(wanted, writing(forged), now)
+    begin_generation(writing(forged), 0, now)  # so that it is the newest copy
     assert wanted.backup is not None
     copy = seal_state(forged, wanted.backup.recovery_key)
     assert generation_of(copy) > 0

@@ -55,6 +55,7 @@ from etcdpilot.rendering.member_files import initial_cluster
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.running import options_that_differ, running_options
 from etcdpilot.state.directory import KeptPair, StateFolder
+from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows import adopted_state, adopting
 from etcdpilot.workflows.adopting import member_of
 from etcdpilot.workflows.machines import document_of
@@ -62,6 +63,7 @@ from etcdpilot.workflows.migrating import next_name
 from tests.doubles.clock import EPOCH
 from tests.doubles.scenario import Scenario
 from tests.doubles.simulated_certificates import simulated_facts
+from tests.states import writing
 from tests.unit.clusters import SERVICE, member
 from tests.unit.test_planning import formed
 
@@ -289,12 +291,14 @@ async def test_the_copied_certificate_of_a_member_is_copied_again_before_it_expi
 
     old, new = issued(now + left), issued(now + timedelta(days=90))
     state = StateFolder(tmp_path / "state")
-    state.write_operator(KeptPair(old.certificate.decode(), old.key.decode()), old.ca.decode())
+    writing(state).write_operator(
+        KeptPair(old.certificate.decode(), old.key.decode()), old.ca.decode()
+    )
     monkeypatch.setattr(adopted_state, "any_running", nothing)
     monkeypatch.setattr(adopted_state, "trust_of", newest)
     wanted = described(recorded("kubespray"))
     await adopted_state.renew_copy(wanted, state, hosts_of(wanted))
-    assert state.operator_certificate.read_bytes() == (new if copied else old).certificate
+    assert state.operator().certificate.encode() == (new if copied else old).certificate
 
 
 def test_files_that_etcdpilot_did_not_install_are_not_removed() -> None:
@@ -339,7 +343,7 @@ def test_a_repeated_migration_still_says_what_kubeadm_needs(
     file, state = tmp_path / "cluster.yaml", StateFolder(tmp_path / "state")
     file.write_text("name: prod\netcd: {version: 3.6.17}\nmembers: [{name: b, host: 10.0.0.2}]\n")
     pod = replace(SERVICE, unit="/etc/kubernetes/manifests/etcd.yaml")
-    state.write_machines([document_of(member(0, service=pod))])
+    writing(state).write(MACHINES, [document_of(member(0, service=pod))])
     words = ["migrate", "--to", "10.0.0.2", "--yes", "-f", str(file), "--state", str(state.root)]
     result = CliRunner().invoke(main, words)
     assert "edit configmap kubeadm-config" in result.output, result.exception

@@ -40,23 +40,22 @@ from etcdpilot.observing.recorded_state import newest_backup
 from etcdpilot.planning.schedule import schedule_plan
 from etcdpilot.rendering.schedule import enabled_timer, on_members
 from etcdpilot.state import schedules
-from etcdpilot.state.directory import Identity, StateFolder
-from etcdpilot.state.last_backup import note_backup, read_last_backup
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.last_backup import note_backup
+from etcdpilot.state.records import IDENTITY, LAST_BACKUP, SCHEDULES, Identity, NotedSchedules
 from etcdpilot.state.restores import note_former
 from etcdpilot.state.schedules import (
-    NotedSchedules,
     missing_schedules,
     note_cron_line,
     note_members,
     note_scheduled_run,
-    note_schedules,
-    noted_schedules,
 )
 from etcdpilot.workflows import take_over
 from etcdpilot.workflows.backup_schedule import collect
 from etcdpilot.workflows.status import known_backups
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost
+from tests.states import writing
 from tests.unit.clusters import cluster, member, planning_input
 from tests.unit.test_snapshot_values import MANIFEST
 
@@ -126,7 +125,7 @@ async def test_the_newest_backup_is_not_one_with_a_date_in_the_future(tmp_path: 
     async with snapshot_named("latest", store, "prod") as (_, found):
         assert found.name == MANIFEST.name
     note_backup(state, LastBackup(MANIFEST.name, "", 1, MANIFEST.taken_at, NOW))
-    assert (last := read_last_backup(state)) and last.name == MANIFEST.name
+    assert (last := state.read(LAST_BACKUP)) and last.name == MANIFEST.name
 
 
 async def test_verifying_all_backups_reports_incomplete_ones(tmp_path: Path) -> None:
@@ -168,8 +167,8 @@ async def test_collected_backups_contain_the_state_directory_and_may_be_older_th
     names = ("etcd-0-20260301T000000Z.db", "etcd-0-20260302T000000Z.db")
     host = SimpleNamespace(snapshots=AsyncMock(return_value=[("", 0, name) for name in names]))
     state = StateFolder(tmp_path)
-    note_former(state, Identity("", "old", "a", (), True), "2026-03-01T12:00:00+00:00")
-    state.write_identity(Identity("", "new", "b", (), True))
+    note_former(writing(state), Identity("", "old", "a", (), True), "2026-03-01T12:00:00+00:00")
+    writing(state).write(IDENTITY, Identity("", "new", "b", (), True))
     context: Any = SimpleNamespace(
         wanted=cluster(member(0)),
         hosts=SimpleNamespace(host=AsyncMock(return_value=host)),
@@ -317,14 +316,14 @@ def test_a_line_for_cron_that_was_never_used_is_forgotten_once_members_take_back
     note_cron_line(state, "5 3 * * * etcdpilot backup save --scheduled")
     note_members(state, scheduled=True)
     note_members(state, scheduled=False)
-    assert noted_schedules(state) == NotedSchedules()
+    assert state.read(SCHEDULES) == NotedSchedules()
 
 
 def test_no_schedule_is_missing_while_members_take_the_backups(tmp_path: Path) -> None:
     wanted, state = cluster(backup=BackupSpec("", scheduled=True)), StateFolder(tmp_path)
     context = SimpleNamespace(wanted=wanted, state=state, clock=SimpleNamespace(now=lambda: NOW))
     assert known_backups(context).missing_schedules  # type: ignore[arg-type]
-    note_schedules(state, NotedSchedules(members=True))
+    state.note(SCHEDULES, NotedSchedules(members=True))
     found = known_backups(context)  # type: ignore[arg-type]
     assert not found.missing_schedules
     assert backups_text(found).startswith("! no verified backup is recorded here")
@@ -348,7 +347,9 @@ def run_schedule(folder: Path, *words: str) -> Result:
 
 def write_built_cluster(folder: Path, state: str = ".etcdpilot/prod") -> None:
     (folder / "cluster.yaml").write_text(ON_HOSTS)
-    StateFolder(folder / state).write_identity(Identity("prod", "t0k3n", "c1", (), formed=True))
+    writing(StateFolder(folder / state)).write(
+        IDENTITY, Identity("prod", "t0k3n", "c1", (), formed=True)
+    )
 
 
 def test_without_systemd_the_suggested_commands_keep_what_was_typed(
@@ -429,7 +430,7 @@ def test_removing_the_maintenance_shows_its_line_for_cron_without_systemd(
     note_cron_line(state, line)
     result = run(tmp_path, "upkeep", "install", "--remove")
     assert result.exit_code == 0 and line in result.output
-    assert not noted_schedules(state).cron_line
+    assert not state.read(SCHEDULES).cron_line
 
 
 def test_removing_the_schedule_names_the_timer_that_takes_the_backups(

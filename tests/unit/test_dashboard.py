@@ -402,7 +402,7 @@ def test_a_command_in_a_finding_links_to_its_plan(do: str) -> None:
 
 def test_after_an_interrupted_restart_only_the_other_members_are_restarted(tmp_path: Path) -> None:
     state = StateFolder(tmp_path / "state")
-    state.make()
+    state.store.make()
     steps = [RestartMember(name, "it was requested") for name in NAMES]
     record = RunRecord(state, "restart", lambda: datetime.now(UTC))
     record.begin(Plan("prod", WELL, tuple(planned_steps(steps, WELL))))

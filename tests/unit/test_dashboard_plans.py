@@ -16,7 +16,7 @@ from etcdpilot.features.dashboard.actions import Action
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.plans import approval, run_page
-from etcdpilot.features.dashboard.proposals import Approving, Looking, Planner, Proposal, digest
+from etcdpilot.features.dashboard.proposals import Approving, Planner, Proposal, digest
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.events import Started
 from etcdpilot.model.membership import Membership, MemberState
@@ -27,10 +27,11 @@ from etcdpilot.model.selection import Selection
 from etcdpilot.model.steps import RestartMember
 from etcdpilot.planning.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.rotation import write_rotation
+from etcdpilot.state.rotation import note_rotation
 from etcdpilot.state.runs import RunRecord, runs
 from etcdpilot.workflows.opening import ClusterContext
 from tests.doubles.scenario import Scenario
+from tests.states import writing
 from tests.unit.test_dashboard import Browser
 
 STEP = RestartMember("etcd-1", "it was requested")
@@ -49,7 +50,7 @@ def cluster(tmp_path: Path) -> WatchedCluster:
         "prod", choose, ExternalCluster(), Selection("prod.yaml"), News(), name="prod"
     )
     found.root = tmp_path / "state"
-    StateFolder(found.root).make()
+    StateFolder(found.root).store.make()
     return found
 
 
@@ -66,9 +67,8 @@ def test_a_plan_removes_a_voter_only_if_the_user_has_chosen_this_member() -> Non
     scenario.say("apply")
     scenario.say("file a b")
     plan, context = scenario.cluster.plan(), cast(ClusterContext, None)
-    for dialog in (Looking(), Approving(digest(plan))):
-        with pytest.raises(Refused, match="c would leave the cluster"):
-            asyncio.run(dialog.ask(context, plan))
+    with pytest.raises(Refused, match="c would leave the cluster"):
+        asyncio.run(Approving(digest(plan)).ask(context, plan))
     removes = Action("remove", "c").removes
     asyncio.run(Approving(digest(plan), removes).ask(context, plan))
 
@@ -125,7 +125,7 @@ def test_before_the_next_phase_of_a_rotation_the_page_asks_about_programs(
     assert cluster.root is not None
     proposal = Proposal(Action("rotate-ca", phase="done"), outline(PLAN), digest(PLAN))
     assert question not in approval(cluster, proposal, outline(PLAN))
-    write_rotation(cluster.root, Rotation(phase, ("1", "2")))
+    note_rotation(writing(cluster.root), Rotation(phase, ("1", "2")))
     assert question in approval(cluster, proposal, outline(PLAN))
 
 

@@ -20,10 +20,10 @@ from etcdpilot.model.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.encryption import PeerScheme, peer_schemes, transitional_spec
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.running import environment_options
-from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.certificates import has_run_without_tls
 from etcdpilot.workflows.machines import note_machines
 from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.states import writing
 from tests.unit.clusters import PATHS, cluster
 from tests.unit.clusters import member as a_member
 from tests.unit.test_changing import Case, built, plan_of
@@ -197,8 +197,8 @@ def test_new_authorities_are_made_for_a_client_only_if_the_cluster_has_run_witho
     tmp_path: Path, scheme: str
 ) -> None:
     """The state directory of a cluster with TLS looks the same if its CA keys are missing."""
-    state = StateFolder(tmp_path)
-    state.make()
+    state = writing(tmp_path)
+    state.store.make()
     applied = replace(a_member(0), advertise_peer_urls=(f"{scheme}://10.0.0.1:2380",))
     note_machines(cluster(applied), state, ())
     assert has_run_without_tls(cluster(applied), state) is (scheme == "http")

@@ -34,6 +34,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_steps import ProbePeer
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.observation import EtcdObservation, Marker, Observation
+from etcdpilot.model.operations import OpenOperation, OperationKind
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.status import MemberRow, Status
@@ -41,8 +42,8 @@ from etcdpilot.observing.status import status_of
 from etcdpilot.planning.ownership import is_a_strangers
 from etcdpilot.planning.proof import planned_steps
 from etcdpilot.releases.local_binaries import HERE
-from etcdpilot.state.directory import Identity, StateFolder
-from etcdpilot.state.kept_data import is_being_destroyed, note_destruction
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import ADDRESSES, IDENTITY, Identity
 from etcdpilot.state.restores import note_former, token_hash
 from etcdpilot.workflows import ca_rotation, members, opening, operations
 from etcdpilot.workflows.ca_rotation import CaRotation
@@ -57,6 +58,7 @@ from etcdpilot.workflows.execute import (
 )
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.upgrade import upgrade_to
+from tests.states import writing
 from tests.unit.clusters import planning_input
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
@@ -113,7 +115,7 @@ def status_with(members: Membership) -> Status:
 
 async def planned(site: ClusterContext) -> Plan:
     # Planning also records the addresses that it has found.
-    site.state.write_addresses({"etcd-0": ("eth0", "10.0.0.1")})
+    site.state.assume(ADDRESSES, {"etcd-0": ("eth0", "10.0.0.1")})
     return plan_of(WELL, STEP)
 
 
@@ -283,11 +285,11 @@ async def test_all_stages_of_a_change_run_under_one_lock(file: Path) -> None:
         return plan_of(WELL, STEP)
 
     async def then(site: ClusterContext, outcome: Outcome) -> Change:
-        with pytest.raises(Busy, match="two stages"):
+        with pytest.raises(Busy, match="migrate"):
             await execute(file, root, Change("restart"), Agreeing())
-        return Change("two stages", plan=plan, goal=Goal.KEEP_HEALTHY)
+        return Change("migrate", plan=plan, goal=Goal.KEEP_HEALTHY)
 
-    change = Change("two stages", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
+    change = Change("migrate", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
     await execute(file, root, change, Agreeing())
     assert len(locks) == 2 and locks[0] is locks[1]
 
@@ -304,12 +306,12 @@ async def test_a_declined_stage_records_nothing(file: Path) -> None:
         return plan_of(WELL, STEP)
 
     async def then(site: ClusterContext, outcome: Outcome) -> Change:
-        return Change("two stages", plan=planned, edit=edited)
+        return Change("migrate", plan=planned, edit=edited)
 
-    change = Change("two stages", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
+    change = Change("migrate", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
     with pytest.raises(Refused):
         await execute(file, root, change, Agreeing(answer))
-    assert not answers and file.read_text() == text and not StateFolder(root).addresses()
+    assert not answers and file.read_text() == text and not StateFolder(root).read(ADDRESSES)
 
 
 @pytest.mark.usefixtures("steps_succeed")
@@ -418,10 +420,10 @@ async def test_only_saving_the_plan_of_a_new_cluster_records_something(
     But for a saved plan of a new cluster, `apply` needs the same token."""
     monkeypatch.setattr(operations, "plan", planned)
     state = StateFolder(file.parent / "state")
-    state.write_identity(Identity("dev", "t0k3n", "c1", (), formed))
+    writing(state).write(IDENTITY, Identity("dev", "t0k3n", "c1", (), formed))
     chosen = SelectedCluster(file, opening.read_file(file)[0], state.root, ())
     await make_plan(chosen, is_saved=is_saved)
-    assert bool(state.addresses()) is (is_saved and not formed)
+    assert bool(state.read(ADDRESSES)) is (is_saved and not formed)
 
 
 @pytest.mark.parametrize("command", [["check", "hosts"], ["upkeep", "run", "--check"]])
@@ -437,8 +439,8 @@ async def test_destroy_includes_a_host_that_missed_a_restore(
     file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     state = StateFolder(file.parent / "state")
-    state.write_identity(Identity("dev", "new", "c2", (), formed=True))
-    note_former(state, Identity("dev", "old", "c1", (), formed=True), "2030-01-01")
+    writing(state).write(IDENTITY, Identity("dev", "new", "c2", (), formed=True))
+    note_former(writing(state), Identity("dev", "old", "c1", (), formed=True), "2030-01-01")
     marker = Marker("dev", "etcd-2", "c1", (), token_hash("old"), 0)
     known: list[RecordedState] = []
 
@@ -459,13 +461,13 @@ async def test_another_change_abandons_a_destroy_that_has_stopped_no_member(
 ) -> None:
     """Otherwise the next member that fails would make all commands demand to finish it."""
     root = file.parent / "state"
-    note_destruction(StateFolder(root))
+    writing(root).open_operation(OpenOperation(OperationKind.DESTROY, ("destroy",)))
 
     async def plan(site: ClusterContext) -> Plan:
         return plan_of(start)
 
-    await execute(file, root, Change("restart", plan=plan, goal=Goal.KEEP_HEALTHY), Agreeing())
-    assert is_being_destroyed(root) != is_abandoned
+    await execute(file, root, Change("down", plan=plan, goal=Goal.STOP), Agreeing())
+    assert StateFolder(root).is_being_destroyed != is_abandoned
 
 
 async def test_destroy_refuses_a_lost_member_that_does_not_exist(file: Path) -> None:

@@ -27,7 +27,7 @@ from etcdpilot.planning.external_members import (
     with_newcomer,
 )
 from etcdpilot.rendering.joining import Newcomer, start_instructions
-from etcdpilot.state.directory import Identity
+from etcdpilot.state.records import Identity
 from etcdpilot.workflows.external_members import substitute
 
 URLS = {name: f"http://10.0.0.{number}:2380" for number, name in enumerate("abcd", 1)}

@@ -20,9 +20,9 @@ from etcdpilot.model.versions import Version
 from etcdpilot.planning import plan
 from etcdpilot.planning.recovering import quorum_refusals
 from etcdpilot.planning.restoring import restore_plan
-from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.machines import left_machines, note_machines, note_newcomers
 from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.states import writing
 from tests.unit.clusters import cluster, planning_input
 from tests.unit.clusters import member as a_member
 from tests.unit.test_planning import formed
@@ -128,7 +128,7 @@ def test_a_host_that_another_cluster_uses_now_is_not_changed(marker: Marker) -> 
 
 def test_the_new_host_of_an_interrupted_replacement_is_remembered(tmp_path: Path) -> None:
     """If the member is removed afterwards, the cluster file names neither of its hosts."""
-    state, old = StateFolder(tmp_path), cluster(a_member(0), a_member(1))
+    state, old = writing(tmp_path), cluster(a_member(0), a_member(1))
     note_machines(old, state, ())
     new = replace(a_member(1), host="10.0.0.99", retire="8e9e")
     note_newcomers(replace(old, members=(a_member(0), new)), state)

@@ -8,19 +8,21 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.journal import journal_lines
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal, entries
+from tests.states import writing
 
 
 def test_the_journal_shows_each_step_once_with_its_result(tmp_path: Path) -> None:
     begin = datetime(2026, 12, 23, 12, 0, tzinfo=UTC)
-    first, second = (Journal(tmp_path / "journal", run, "ann") for run in ("1", "2"))
+    first, second = (Journal(writing(tmp_path), run, "ann") for run in ("1", "2"))
     first.write("started", "start etcd-0", begin)
     second.write("stale", "stop etcd-1", begin + timedelta(seconds=1), "the leader changed")
     second.write("started", "start etcd-0", begin + timedelta(seconds=2))
     second.write("done", "start etcd-0", begin + timedelta(seconds=4))
     second.write("started", "stop etcd-1", begin + timedelta(seconds=5))
     second.write("failed", "stop etcd-1", begin + timedelta(seconds=6), "no answer")
-    shown = journal_lines(list(entries(tmp_path / "journal")))
+    shown = journal_lines(list(entries(StateFolder(tmp_path))))
     assert [click.unstyle(line) for line in shown] == [
         "2026-12-23 12:00:00  ann  ✗ unfinished  start etcd-0",
         "2026-12-23 12:00:01  ann  ✗ stale       stop etcd-1: the leader changed",

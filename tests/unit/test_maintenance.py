@@ -53,14 +53,16 @@ from etcdpilot.planning.proof import planned_steps
 from etcdpilot.planning.repairs import other_changes, reason_to_look_again
 from etcdpilot.planning.rotation import due_renewals_plan
 from etcdpilot.rendering.schedule import Job, service_text, timer_text
-from etcdpilot.state.directory import Identity, StateFolder
-from etcdpilot.state.maintenance import only_run, read_record, write_record
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import IDENTITY, Identity
+from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows import operations
 from etcdpilot.workflows.destroy import archive
 from etcdpilot.workflows.execute import CurrentFile
 from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.maintenance import renew_certificates
 from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
+from tests.states import writing
 from tests.unit.clusters import cluster
 from tests.unit.test_rotation import running
 
@@ -122,10 +124,10 @@ def test_a_failure_keeps_the_time_of_the_last_success() -> None:
 
 def test_a_damaged_record_makes_every_task_due(tmp_path: Path) -> None:
     state = StateFolder(tmp_path / "state")
-    write_record(state, after(Outcome.DONE, MIDNIGHT))
-    assert read_record(state).completed(Task.BACKUP) == MIDNIGHT
+    state.note(TASKS, after(Outcome.DONE, MIDNIGHT))
+    assert state.read(TASKS).completed(Task.BACKUP) == MIDNIGHT
     (state.root / "upkeep.json").write_text('{"is": "UpkeepRecord"')
-    assert read_record(state) == UpkeepRecord()
+    assert state.read(TASKS) == UpkeepRecord()
 
 
 def test_two_runs_never_overlap(tmp_path: Path) -> None:
@@ -157,7 +159,7 @@ def test_a_timer_that_is_left_after_destroy_does_not_create_the_state_directory_
 def test_a_second_run_prints_json_if_it_is_asked_to(tmp_path: Path) -> None:
     (tmp_path / "cluster.yaml").write_text(ON_HOSTS)
     state = StateFolder(tmp_path / "state")
-    state.write_identity(Identity("prod", "t0k3n", "c1", (), formed=True))
+    writing(state).write(IDENTITY, Identity("prod", "t0k3n", "c1", (), formed=True))
     place = ["-f", str(tmp_path / "cluster.yaml"), "--state", str(state.root)]
     with only_run(state):
         ended = CliRunner().invoke(main, ["upkeep", "run", "-o", "json", *place])

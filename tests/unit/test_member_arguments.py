@@ -10,7 +10,9 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.cli.member import host_and_port, name_of
 from etcdpilot.console.selecting import SelectedCluster, select_cluster
-from etcdpilot.state.directory import Identity, StateFolder
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import IDENTITY, Identity
+from tests.states import writing
 
 FILE = """\
 name: prod
@@ -24,8 +26,8 @@ def chosen(tmp_path: Path) -> SelectedCluster:
     (tmp_path / "cluster.yaml").write_text(FILE)
     found = select_cluster(str(tmp_path / "cluster.yaml"), None)
     ids = (("etcd-0", "0bcd272f5fd7a1f2"), ("etcd-1", "a8266ecf031671f3"))
-    StateFolder(found.state).write_identity(
-        Identity("prod", "token", "ae7fba914a0a6413", ids, True)
+    writing(StateFolder(found.state)).write(
+        IDENTITY, Identity("prod", "token", "ae7fba914a0a6413", ids, True)
     )
     return found
 

@@ -11,7 +11,7 @@ from etcdpilot.model.member_steps import RemoveMember
 from etcdpilot.model.observation import Marker
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.rendering.marker import marker_text, read_marker
-from etcdpilot.state.directory import Identity
+from etcdpilot.state.records import Identity
 
 
 def is_old_b(member):

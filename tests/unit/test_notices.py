@@ -20,8 +20,7 @@ from etcdpilot.model.notices import Event, Notice, NotifySpec, SentNotices
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange, Proposal, UpkeepPolicy
 from etcdpilot.planning.notices import new_notices
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.maintenance import write_record
-from etcdpilot.state.notices import read_sent
+from etcdpilot.state.upkeep import NOTICES, TASKS
 from etcdpilot.workflows.upkeep.notifying import notify
 
 NOW = datetime(2026, 3, 2, tzinfo=UTC)
@@ -61,7 +60,7 @@ def test_the_command_in_a_message_takes_any_path_as_one_word() -> None:
 
 def cluster(folder: Path, way: NotifySpec, trouble: Trouble = FULL) -> Any:
     state = StateFolder(folder / "state")
-    write_record(state, record(Outcome.FAILED, trouble))
+    state.note(TASKS, record(Outcome.FAILED, trouble))
     wanted = SimpleNamespace(name="prod")
     return SimpleNamespace(state=state, policy=UpkeepPolicy(notify=way), wanted=wanted)
 
@@ -89,10 +88,10 @@ async def test_a_notification_command_is_repeated_only_if_it_failed(
 
 async def test_a_message_that_always_fails_does_not_hold_up_the_others(tmp_path: Path) -> None:
     page = cluster(tmp_path, NotifySpec(command="sh -c '! grep m1'"))
-    write_record(page.state, record(Outcome.FAILED, SAID, replace(FULL, key="other")))
+    page.state.note(TASKS, record(Outcome.FAILED, SAID, replace(FULL, key="other")))
     with pytest.raises(SpecError, match="could not be sent"):
         await notify(page)
-    assert [each.what for each in read_sent(page.state).notices] == [FULL.what]
+    assert [each.what for each in page.state.read(NOTICES).notices] == [FULL.what]
 
 
 async def test_a_message_is_sent_whatever_characters_a_host_has_put_into_it(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import signal
 import subprocess
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -22,15 +21,14 @@ from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.observation import DataObservation, InstalledEtcd, Observation, Process
-from etcdpilot.model.plans import Plan, PlanningInput
+from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import RenameData
 from etcdpilot.planning import plan, restart_plan, stop_plan
 from etcdpilot.planning.destroying import destroy_plan
 from etcdpilot.planning.ownership import renamed_members, taken_ports
-from etcdpilot.planning.starting import start_plan
-from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.kept_data import read_kept_data
+from etcdpilot.state.records import KEPT_DATA
 from tests.doubles.scenario import Scenario
+from tests.states import writing
 from tests.unit.clusters import cluster
 from tests.unit.test_planning import formed, run
 
@@ -203,10 +201,10 @@ def test_the_place_of_renamed_data_is_recorded_although_the_connection_was_lost(
     lost = HostFailed("etcd-0", "The connection was lost.")
     driver = SimpleNamespace(set_aside=AsyncMock(side_effect=[lost, "/data.old"]))
     context: Any = SimpleNamespace(
-        wanted=cluster(), driver=lambda _: driver, state=StateFolder(tmp_path / "state")
+        wanted=cluster(), driver=lambda _: driver, state=writing(tmp_path / "state")
     )
     asyncio.run(rename_data(RenameData((("etcd-0", "/data"),), "old"), context))
-    assert [kept.path for kept in read_kept_data(context.state.root)] == ["/data.old"]
+    assert [kept.path for kept in context.state.read(KEPT_DATA)] == ["/data.old"]
 
 
 def test_a_restart_does_not_change_the_host_of_another_cluster():
@@ -219,17 +217,6 @@ def test_a_restart_does_not_change_the_host_of_another_cluster():
     hosts = tuple((name, Known(taken) if name == "b" else each) for name, each in observed.hosts)
     inputs = replace(made.cluster.inputs(), observed=replace(observed, hosts=hosts))
     assert "belongs to the cluster other" in restart_plan(inputs).refusals[0].what
-
-
-@pytest.mark.parametrize("planned", [start_plan, restart_plan])
-def test_no_member_starts_while_the_cluster_is_being_destroyed(
-    planned: Callable[[PlanningInput], Plan],
-):
-    made = formed()
-    made.say("kill b")
-    recorded = replace(made.cluster.recorded, being_destroyed=True)
-    refusals = planned(replace(made.cluster.inputs(), recorded=recorded)).refusals
-    assert "is being destroyed" in refusals[0].what
 
 
 def test_a_file_with_only_some_members_does_not_destroy_them():

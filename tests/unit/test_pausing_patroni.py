@@ -18,8 +18,8 @@ from etcdpilot.model.consumers import ConsumerSpec, Program
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.logins import HostKeys, Ssh
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.paused import paused_programs
+from tests.states import writing
 
 TOOLS = {
     "systemctl": """\
@@ -61,7 +61,7 @@ class Machine:
         for name in ("cat", "date", "grep", "sed"):
             (folder / name).symlink_to(f"/bin/{name}")
         self.configure("ttl: 30")
-        state = StateFolder(folder / "state")
+        state = writing(folder / "state")
         wanted = SimpleNamespace(consumers=(PATRONI,))
         self.context: Any = SimpleNamespace(wanted=wanted, state=state, clock=SystemClock())
 

@@ -32,6 +32,7 @@ from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.schedule import etcdctl
 from etcdpilot.workflows.certificate_requests import import_certificates, make_requests
 from tests.outside_ca import OutsideCa
+from tests.states import writing
 from tests.unit.clusters import cluster, initial, member, observation, planning_input
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
@@ -86,12 +87,12 @@ def test_old_certificates_may_be_imported_again_together_with_the_new_ones(tmp_p
     chain = (tmp_path / "outside" / "chain.crt").read_bytes()
 
     def signed(owners: tuple[str, ...], ago: timedelta) -> list[tuple[str, bytes]]:
-        made = make_requests(wanted, root, owners)
+        made = make_requests(wanted, writing(root), owners)
         return [(each.name, outside.sign(each.path, ago=ago).read_bytes()) for each in made]
 
     def taken(files: list[tuple[str, bytes]]) -> None:
         files = [("chain", chain), *files]
-        import_certificates(wanted, root, files, chain, None, now)
+        import_certificates(wanted, writing(root), files, chain, None, now)
 
     old = signed((), timedelta(days=2))
     taken(old)

@@ -20,11 +20,13 @@ from etcdpilot.releases import archives
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows.machines import document_of, with_kept_timers
 from etcdpilot.workflows.opening import interpret
 from tests.released import inspection
 from tests.released.facts import breaks, fields_of, read_facts
 from tests.released.program import FIRST, HERE, RELEASES
+from tests.states import writing
 from tests.unit.test_plan_warnings import GOOD, host
 
 
@@ -137,7 +139,7 @@ def timers(tmp_path: Path, machines: list, options: str) -> tuple[str, str]:
     """Of a cluster with these records, which then records its own machines."""
     text = f"name: dev\netcd: {{options: {{{options}}}}}\nhosts: {{kind: local}}\nmembers: [{{name: new}}]\n"
     state = StateFolder(tmp_path)
-    state.write_machines(machines)
+    writing(state).write(MACHINES, machines)
     (member,) = with_kept_timers(load(text).spec, state).members
     machines[:] = [document_of(member)]
     return dict(member.options)["heartbeat-interval"], dict(member.options)["election-timeout"]

@@ -15,12 +15,13 @@ from etcdpilot.observing.status import status_of
 from etcdpilot.planning.membership import REDUCED_REDUNDANCY
 from etcdpilot.planning.repairs import other_changes
 from etcdpilot.planning.starting import is_housekeeping
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows import members, opening
 from etcdpilot.workflows.execute import CurrentFile
 from etcdpilot.workflows.machines import document_of, former_machines, left_machines
 from etcdpilot.workflows.opening import ClusterContext
 from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.states import writing
 
 TEXT = """name: prod
 token: prod
@@ -38,9 +39,9 @@ class Replacement:
     cluster file."""
 
     def __init__(self, folder: Path) -> None:
-        self.path, self.state = folder / "cluster.yaml", StateFolder(folder / "state")
+        self.path, self.state = folder / "cluster.yaml", writing(folder / "state")
         wanted = opening.interpret(TEXT, self.path)[0]
-        self.state.write_machines([document_of(each) for each in wanted.members])
+        self.state.write(MACHINES, [document_of(each) for each in wanted.members])
         self.site = SimulatedCluster(wanted)
         for each in self.site.plan().steps:
             self.site.do(each.step)

@@ -26,7 +26,7 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.table_values import StoredLease
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
@@ -49,14 +49,15 @@ from etcdpilot.model.survivors import Survivor, most_advanced
 from etcdpilot.model.versions import Version
 from etcdpilot.observing import comparing
 from etcdpilot.planning.restoring import restore_plan
-from etcdpilot.state.directory import Identity, StateFolder
-from etcdpilot.state.restores import recovery_folder, write_restore
+from etcdpilot.state.records import IDENTITY, Identity
+from etcdpilot.state.restores import note_restore, recovery_folder
 from etcdpilot.workflows import recovering
 from etcdpilot.workflows.recovering import RestoreOptions, settle
 from etcdpilot.workflows.restore import QuorumRecovery, SnapshotRestore, continued
 from tests.doubles.scenario import Scenario
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import examples
+from tests.states import writing
 from tests.unit.test_snapshot_values import MANIFEST, TAKEN
 
 SOURCE = RestoreSource("/s.db", "s.db", 1 << 20, "ab" * 32, 7, KeysHash(1, 7, -1), etcd="3.5.0")
@@ -238,9 +239,9 @@ def test_a_restore_whose_last_check_failed_goes_on_after_a_member_got_another_ho
     tmp_path: Path,
 ) -> None:
     """A second restore would delete everything that was written since the first one."""
-    cluster, state = begun(), StateFolder(tmp_path)
+    cluster, state = begun(), writing(tmp_path)
     started = replace(restore_of(cluster), started=True)
-    write_restore(state, started)
+    note_restore(state, started)
     *others, last = cluster.wanted.members
     moved = replace(last, advertise_peer_urls=("https://10.0.0.99:2380",))
     context: Any = SimpleNamespace(
@@ -252,8 +253,8 @@ def test_a_restore_whose_last_check_failed_goes_on_after_a_member_got_another_ho
 
 
 def test_an_interrupted_restore_is_continued_from_the_new_place_of_its_file(tmp_path: Path) -> None:
-    cluster, state = begun(), StateFolder(tmp_path)
-    write_restore(state, restore_of(cluster))
+    cluster, state = begun(), writing(tmp_path)
+    note_restore(state, restore_of(cluster))
     context: Any = SimpleNamespace(state=state, wanted=cluster.wanted)
     moved = replace(SOURCE, path="/new/s.db")
     found = settle(context, moved, RestoreOptions(keep_revisions=True))
@@ -266,21 +267,17 @@ def test_a_recovery_looks_at_the_survivors_unless_the_old_cluster_was_stopped(
     verb: str, stopped: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The cluster may have gone on for months after a restore that failed at its first step."""
-    state, before = StateFolder(tmp_path), replace(restore_of(begun()), verb=verb)
-    write_restore(state, before)
+    state, before = writing(tmp_path), replace(restore_of(begun()), verb=verb)
+    note_restore(state, before)
     token = before.token if stopped else "old"
-    state.write_identity(Identity("abc", token, before.cluster_id, before.member_ids, True))
+    state.write(IDENTITY, Identity("abc", token, before.cluster_id, before.member_ids, True))
     nothing: Any = None
     recovery = QuorumRecovery(RestoreOptions("recover quorum"), None, nothing, nothing)
     monkeypatch.setattr(recovery, "collect", collected := AsyncMock())
     monkeypatch.setattr(recovering, "settle_above_all_revisions", AsyncMock())
     monkeypatch.setattr(recovering, "plan", AsyncMock())
     context: Any = SimpleNamespace(state=state)
-    if stopped and verb == "restore":
-        with pytest.raises(Refused, match="is not complete"):
-            asyncio.run(recovery.plan(context))
-    else:
-        asyncio.run(recovery.plan(context))
+    asyncio.run(recovery.plan(context))
     assert collected.called is not stopped
 
 
@@ -391,12 +388,12 @@ def test_an_interrupted_restore_is_continued_without_the_members_that_were_lost(
     tmp_path: Path,
 ) -> None:
     """The user does not have to name them again, and the lock does not need their hosts."""
-    state = StateFolder(tmp_path)
+    state = writing(tmp_path)
     assert continued(RestoreOptions(), state) == RestoreOptions()
-    write_restore(state, restore_of(begun(), "b", "c"))
+    note_restore(state, restore_of(begun(), "b", "c"))
     assert SnapshotRestore(None, continued(RestoreOptions(), state)).change.lost == {"b", "c"}
     assert continued(RestoreOptions(lost=("b",)), state).lost == ("b",)
-    write_restore(state, replace(restore_of(begun(), "b", "c"), done=True))
+    note_restore(state, replace(restore_of(begun(), "b", "c"), done=True))
     assert continued(RestoreOptions(), state) == RestoreOptions()
 
 
@@ -404,16 +401,16 @@ def test_an_interrupted_restore_that_keeps_revisions_is_continued_without_naming
     tmp_path: Path,
 ) -> None:
     """With another choice, a second restore would begin, which stops the members again."""
-    state = StateFolder(tmp_path)
-    write_restore(state, replace(restore_of(begun()), bump=0))
+    state = writing(tmp_path)
+    note_restore(state, replace(restore_of(begun()), bump=0))
     assert continued(RestoreOptions(), state).keep_revisions
-    write_restore(state, replace(restore_of(begun()), bump=5))
+    note_restore(state, replace(restore_of(begun()), bump=5))
     assert not continued(RestoreOptions(), state).keep_revisions
 
 
 def test_unusable_copies_of_surviving_members_are_deleted_too(tmp_path: Path) -> None:
-    state = StateFolder(tmp_path / "state")
-    state.make()
+    state = writing(tmp_path / "state")
+    state.store.make()
     before = set(state.root.rglob("*"))
     (recovery_folder(state) / "a.db").write_bytes(b"damaged")
     nothing: Any = None
@@ -451,7 +448,7 @@ async def test_stopped_members_with_a_dot_in_their_names_give_separate_snapshots
     members = tuple(
         replace(member, name=name) for member, name in zip(wanted.members, stopped, strict=True)
     )
-    wanted, state = replace(wanted, members=members), StateFolder(tmp_path)
+    wanted, state = replace(wanted, members=members), writing(tmp_path)
     found = SurvivorCollector((), stopped, wanted, hosts, nothing, state, nothing, RevisionFloor())
     async for _ in found.gather():
         pass
@@ -467,7 +464,7 @@ async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapsh
     monkeypatch.setattr(SurvivorCollector, "from_copy", from_copy)
     monkeypatch.setattr(SurvivorCollector, "from_snapshot", from_snapshot)
     nothing: Any = None
-    state = StateFolder(tmp_path)
+    state = writing(tmp_path)
     found = SurvivorCollector(
         ("a", "b"), (), plain("ab"), nothing, nothing, state, nothing, RevisionFloor()
     )

@@ -30,7 +30,7 @@ def now() -> datetime:
 @pytest.fixture
 def state(tmp_path: Path) -> StateFolder:
     found = StateFolder(tmp_path / "state")
-    found.make()
+    found.store.make()
     return found
 
 

@@ -48,7 +48,7 @@ def test_a_lock_whose_file_was_removed_meanwhile_is_taken_again(
     def late(handle: int, how: int) -> None:
         nonlocal removed
         if not removed:
-            state.lock.unlink()
+            (state.root / "lock").unlink()
             removed = True
         take(handle, how)
 
@@ -59,12 +59,3 @@ def test_a_lock_whose_file_was_removed_meanwhile_is_taken_again(
         locked(StateFolder(tmp_path / "dev"), "apply", NOW),
     ):
         pass
-
-
-def test_deferred_records_are_written_only_after_the_user_agrees(tmp_path: Path):
-    state, written = StateFolder(tmp_path / "dev"), []
-    state.defer_records()
-    state.when_written(lambda: written.append("taken over"))
-    assert written == []
-    state.write_deferred()
-    assert written == ["taken over"]

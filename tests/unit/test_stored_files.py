@@ -12,8 +12,8 @@ from etcdpilot.model.certificate_steps import CreateAuthorities, IssueOperatorCe
 from etcdpilot.model.release_steps import CheckStoredMembership
 from etcdpilot.model.saved_plans import plan_from_document
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.last_backup import read_last_backup
-from etcdpilot.state.restores import read_restore
+from etcdpilot.state.records import LAST_BACKUP, LAST_RUNS, MACHINES
+from etcdpilot.state.restores import last_restore
 
 STORED = Path(__file__).parent / "stored"
 
@@ -31,9 +31,9 @@ def test_a_state_directory_of_an_earlier_release_can_be_read(tmp_path: Path):
     for path in (root, *root.rglob("*")):
         path.chmod(0o700)
     state = StateFolder(root)
-    identity, restore, backup = state.identity(), read_restore(state), read_last_backup(state)
+    identity, restore, backup = state.identity(), last_restore(state), state.read(LAST_BACKUP)
     assert identity is not None and identity.formed and len(identity.member_ids) == 3
-    assert [machine["name"] for machine in state.machines()] == ["etcd-0", "etcd-1", "etcd-2"]
-    assert {str(run.release) for run in state.last_runs().values()} == {"3.5.35"}
+    assert [machine["name"] for machine in state.read(MACHINES)] == ["etcd-0", "etcd-1", "etcd-2"]
+    assert {str(run.release) for run in state.read(LAST_RUNS).values()} == {"3.5.35"}
     assert restore is not None and restore.source.name == "kept.db"
     assert backup is not None and backup.revision == 2

@@ -36,8 +36,9 @@ from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import Step
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange
 from etcdpilot.planning.starting import is_housekeeping
-from etcdpilot.state.directory import Identity, StateFolder
-from etcdpilot.state.proposals import read_history
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import MACHINES, Identity
+from etcdpilot.state.upkeep import HISTORY
 from etcdpilot.workflows import machines, opening, operations
 from etcdpilot.workflows.execute import Change, CurrentFile, Goal, require_no_refusals
 from etcdpilot.workflows.upkeep import repairs
@@ -50,6 +51,7 @@ from etcdpilot.workflows.upkeep.unattended import (
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost
 from tests.extent import LONG
+from tests.states import writing
 from tests.unit.invariants import broken
 
 HOSTS = tuple(f"192.0.2.{number}" for number in range(10, 18))
@@ -139,7 +141,6 @@ class World:
         if self.site.clock.passed < self.busy_until:
             raise Busy("Another etcdpilot is changing this cluster: restart.")
         text, edited, state = self.text, self.text, StateFolder(self.folder)
-        state.defer_records()
         if change.edit is not None:
             path = self.folder / "cluster.yaml"
             edited = await change.edit(CurrentFile(path, text, self.site.wanted, state))
@@ -154,7 +155,7 @@ class World:
             self.read(text)
             raise
         self.text = edited
-        state.write_deferred()
+        writing(state).keep_assumed()
         await self.follow(plan)
         if change.goal is Goal.MATCH_FILE:
             self.complete()
@@ -171,7 +172,7 @@ class World:
 
     def complete(self) -> None:
         found = [machines.document_of(member) for member in self.site.wanted.members]
-        StateFolder(self.folder).write_machines(found)
+        writing(StateFolder(self.folder)).write(MACHINES, found)
         self.read(self.text)
 
     def context(self) -> Any:
@@ -332,7 +333,7 @@ def test_after_a_thousand_days_the_cluster_is_healthy_or_names_the_next_command(
     completed: set[str] = set()
     for _ in range(DAYS):
         result = world.live_a_day()
-        history = read_history(StateFolder(world.folder), world.site.clock.now())
+        history = StateFolder(world.folder).read(HISTORY).recent(world.site.clock.now())
         completed |= {each.change.key for each in history.changes if each.ended}
         if world.healthy:
             waiting = 0

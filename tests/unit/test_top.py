@@ -121,7 +121,7 @@ PLAN = Plan("prod", Membership(), (PlannedStep(RESTART, Membership(), Membership
 
 def test_current_and_last_changes_are_shown(tmp_path: Path) -> None:
     state = StateFolder(tmp_path / "state")
-    state.make()
+    state.store.make()
     assert activity(state, NOW) == ""
     with recorded(state, "restart", lambda: NOW) as record:
         record.begin(PLAN)
@@ -133,7 +133,7 @@ def test_current_and_last_changes_are_shown(tmp_path: Path) -> None:
 
 def test_an_interrupted_change_is_shown(tmp_path: Path) -> None:
     state = StateFolder(tmp_path / "state")
-    state.make()
+    state.store.make()
     with suppress(KeyboardInterrupt), recorded(state, "upgrade 3.6", lambda: NOW) as record:
         record.begin(PLAN)
         raise KeyboardInterrupt

@@ -361,17 +361,6 @@ def test_a_minor_release_means_its_newest_patch_and_never_an_older_one():
             chosen(unknown, "3.5.35")
 
 
-def test_nothing_is_planned_for_a_cluster_that_is_being_destroyed():
-    simulated = built("3.5.35")
-    simulated.recorded = replace(simulated.recorded, being_destroyed=True)
-    assert not simulated.plan().refusals, "`destroy` has stopped no member yet"
-    more = replace(simulated.wanted, members=(*simulated.wanted.members, changing.plain(3)))
-    assert not replace(simulated.inputs(), wanted=more).being_destroyed, "one member is new"
-    simulated.dies("etcd-1")
-    plan = simulated.plan()
-    assert not plan.steps and "etcdpilot destroy" in plan.refusals[0].remedy
-
-
 def test_an_upgrade_together_with_new_client_urls_is_prepared_like_any_other():
     """Until they restart, the members answer only at their earlier addresses."""
     simulated = built("3.5.35")

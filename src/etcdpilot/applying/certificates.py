@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, assert_never
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.signing import kept_key, opened, seal, signer_pair
 from etcdpilot.files.pem_files import clean_pem
-from etcdpilot.files.writing import write_private
 from etcdpilot.model.certificate_steps import CreateAuthorities
 from etcdpilot.model.certificates import AuthoritySpec, CertificateSpec, KeyKind
 from etcdpilot.model.cluster import ClusterSpec, Profile
@@ -36,12 +35,15 @@ from etcdpilot.model.users import ROOT
 from etcdpilot.observing.recorded_state import authority as kept_authority
 from etcdpilot.observing.recorded_state import trusted
 from etcdpilot.rendering.certificate_files import client_authority
-from etcdpilot.state.directory import KeptPair, StateFolder, damaged
-from etcdpilot.state.rotation import signing_place
+from etcdpilot.state.declaring import file_record
+from etcdpilot.state.directory import KeptPair, LockedState, StateFolder
+from etcdpilot.state.records import AUTHORITIES, ISSUED, damaged
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
     from etcdpilot.pki.authority import Authority, Issued
+
+ISSUED_KEPT = 1000
 
 
 async def make_authorities(step: CreateAuthorities, context: StepContext) -> None:
@@ -61,31 +63,35 @@ async def make_authorities(step: CreateAuthorities, context: StepContext) -> Non
 
 
 def make_missing(
-    names: Iterable[str], wanted: ClusterSpec, state: StateFolder, now: datetime
+    names: Iterable[str], wanted: ClusterSpec, state: LockedState, now: datetime
 ) -> None:
     from etcdpilot.pki.authority import make_authority
 
     for name in names:
         if signer := wanted.tls.issuer.provided_authority:
-            state.write_authority(name, signer_pair(signer, wanted))
+            state.write_pair(AUTHORITIES.pair(name), signer_pair(signer, wanted))
         elif state.authority(name) is None:
             made = make_authority(authority_spec(name, wanted), now)
             key = kept_key(made.key_pem().decode(), wanted)
-            state.write_authority(name, KeptPair(made.certificate_pem.decode(), key))
+            state.write_pair(AUTHORITIES.pair(name), KeptPair(made.certificate_pem.decode(), key))
         else:
             seal(name, wanted, state)
     write_operator(wanted, state, now)
 
 
-def write_operator(wanted: ClusterSpec, state: StateFolder, now: datetime) -> None:
+def write_operator(wanted: ClusterSpec, state: LockedState, now: datetime) -> None:
     """Issue the client certificate of etcdpilot, and write the authorities that it trusts."""
+    state.write_operator(*new_operator(wanted, state, now))
+    follow_trust(state)
+
+
+def new_operator(wanted: ClusterSpec, state: StateFolder, now: datetime) -> tuple[KeptPair, str]:
     from etcdpilot.pki.authority import issue
 
     name = client_authority(wanted)
     operator = issue(load(name, state), operator_spec(wanted), now)
     pair = KeptPair(operator.certificate_pem.decode(), operator.key_pem.decode())
-    state.write_operator(pair, "".join(each.certificate for each in trusted(state, name)))
-    follow_trust(state)
+    return pair, "".join(each.certificate for each in trusted(state, name))
 
 
 def authority_spec(name: str, wanted: ClusterSpec) -> AuthoritySpec:
@@ -121,8 +127,7 @@ def load(name: str, state: StateFolder) -> Authority:
     except SpecError as error:
         if passphrase is not None:
             raise
-        place = signing_place(state.root, name)
-        raise damaged(place.with_name(f"{place.name}.key"), error.what) from error
+        raise damaged(state.root / state.signing_place(name).key.name, error.what) from error
 
 
 def materialise(step: WriteFiles, context: StepContext) -> dict[str, list[FileToWrite]]:
@@ -142,7 +147,9 @@ def files_of(
             if context.wanted.tls.profile is Profile.SHARED:
                 shared[file.content.spec] = leaf
     if issued:
-        context.state.note_keys(tuple(fingerprint_and_hash(leaf) for leaf in issued.values()))
+        # Recorded before the files are written to the host, to detect a pair that does not match.
+        hashes = (*context.state.read(ISSUED), *map(fingerprint_and_hash, issued.values()))
+        context.state.write(ISSUED, hashes[-ISSUED_KEPT:])
     ordered = sorted(files, key=lambda file: not goes_first(file.content))
     return [
         FileToWrite(file.path, file.mode, file.owner, content(file, issued, context))
@@ -218,7 +225,7 @@ def take_operator(given: GivenFiles, context: StepContext) -> None:
     context.state.write_operator(pair, text_of("client_ca"))
     if given.imported:  # an earlier release has kept these files as they were, also with a key
         for role in ("client_ca", "peer_ca"):
-            write_private(context.state.root / given.of(role), text_of(role).encode())
+            context.state.write(file_record(given.of(role)), text_of(role).encode())
     context.recorded = replace(context.recorded, has_operator=True)
 
 

@@ -17,6 +17,7 @@ from etcdpilot.model.recorded_state import IssuedClient
 from etcdpilot.rendering.consumer_trust import certificates_of_others, known_of
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import CLIENT_CA
 from etcdpilot.state.rotation import all_authorities
 
 LARGEST = 1 << 20
@@ -76,9 +77,9 @@ def make_directory_for(path: Path, owner: Owner | None) -> None:
 def follow_trust(state: StateFolder) -> None:
     """Update the `ca.crt` of clients whose files are unchanged on this machine. The user has to
     copy it to other clients."""
-    trusted = state.client_ca.read_bytes()
+    trusted = state.pem(CLIENT_CA).encode()
     known = authorities_ever(state)
-    for client in issued_clients(state.root):
+    for client in issued_clients(state):
         certificate = Path(client.directory) / f"{client.name}.crt"
         path = certificate.with_name("ca.crt")
         try:
@@ -95,20 +96,20 @@ def clients_to_follow(state: StateFolder) -> tuple[IssuedClient, ...]:
     """Clients whose `ca.crt` is outdated, or not on this machine."""
     return tuple(
         client
-        for client in issued_clients(state.root)
+        for client in issued_clients(state)
         if not has_present_authorities(Path(client.directory) / "ca.crt", state)
     )
 
 
 def other_authorities(path: Path, state: StateFolder) -> str:
     """The CAs in a client's file that were never those of this cluster."""
-    ever = known_of(text for _, text in all_authorities(state.root))
+    ever = known_of(text for _, text in all_authorities(state))
     return certificates_of_others(trust_text(path), ever)
 
 
 def has_present_authorities(path: Path, state: StateFolder) -> bool:
     """Whether a client's file has the present CAs of this cluster, and no former one."""
-    wanted = known_of((state.client_ca.read_text(), other_authorities(path, state)))
+    wanted = known_of((state.pem(CLIENT_CA), other_authorities(path, state)))
     return known_of((trust_text(path),)) == wanted
 
 
@@ -122,8 +123,8 @@ def trust_text(path: Path) -> str:
 
 def authorities_ever(state: StateFolder) -> set[bytes]:
     """All authorities that this cluster has or had. A file with others does not belong to it."""
-    paths = (state.client_ca, *(state.root / "authorities").rglob("*.crt"))
-    return {block for path in paths for block in blocks(path.read_bytes())}
+    texts = (state.pem(CLIENT_CA), *(text for _, text in all_authorities(state)))
+    return {block for text in texts for block in blocks(text.encode())}
 
 
 def blocks(certificates: bytes) -> tuple[bytes, ...]:

@@ -29,7 +29,8 @@ from etcdpilot.model.recorded_state import IssuedClient
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.state.clients import issued_clients, issued_to, note_client
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.records import CLIENT_CA
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -37,13 +38,13 @@ if TYPE_CHECKING:
 
 
 def issue_client(
-    wanted: ClusterSpec, state: StateFolder, options: ClientOptions, now: datetime
+    wanted: ClusterSpec, state: LockedState, options: ClientOptions, now: datetime
 ) -> IssuedClient:
     """Record the certificate, then write three files, the key first."""
     from etcdpilot.pki.authority import issue
     from etcdpilot.pki.reading import read_certificate
 
-    before = issued_to(state.root, options.name, options.directory)
+    before = issued_to(state, options.name, options.directory)
     require_free(options, before)
     options = with_kept_subject(options, before)
     owner = options.owner or owner_of(before)
@@ -63,12 +64,12 @@ def issue_client(
         replaces=replaced.fingerprint if replaced else "",
         announced=options.announced,
     )
-    note_client(state.root, client)
+    note_client(state, client)
     try:
         make_directory_for(options.directory, options.owner)
         files = (
             NewFile(options.key.name, issued.key_pem, 0o600),
-            NewFile(options.trusted.name, state.client_ca.read_bytes() + others, 0o644),
+            NewFile(options.trusted.name, state.pem(CLIENT_CA).encode() + others, 0o644),
             NewFile(options.certificate.name, issued.certificate_pem, 0o644),
         )
         write_files(options.directory, files, options.owner, owner)
@@ -82,10 +83,10 @@ def issue_client(
     return client
 
 
-def clients_here(root: Path) -> tuple[tuple[IssuedClient, CertificateFacts], ...]:
+def clients_here(state: StateFolder) -> tuple[tuple[IssuedClient, CertificateFacts], ...]:
     """Clients whose certificates are still where they were written, with what is in them."""
     found = []
-    for client in issued_clients(root):
+    for client in issued_clients(state):
         facts = issued_certificate(client, Path(client.directory) / f"{client.name}.crt")
         if facts is not None:
             found.append((client, facts))
@@ -104,7 +105,7 @@ async def renew_clients(step: RenewClients, context: StepContext) -> None:
     signer = context.recorded.authority(name)
     signing = signer.facts.subject_key_id if signer else None
     ends_of_authorities = {each.facts.not_after for each in context.recorded.trusted(name)}
-    for client, facts in clients_here(context.state.root):
+    for client, facts in clients_here(context.state):
         if (client.name, client.directory) not in step.clients:
             continue
         lifetime = facts.not_after - facts.not_before - CLOCK_TOLERANCE

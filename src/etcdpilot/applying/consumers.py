@@ -22,6 +22,7 @@ from etcdpilot.rendering.consumer_settings import from_template, with_settings
 from etcdpilot.rendering.consumer_trust import combined_text
 from etcdpilot.rendering.consumers import ClientAccess
 from etcdpilot.state.clients import forget_clients
+from etcdpilot.state.records import ISSUED
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.state.users import provide_password
 
@@ -39,7 +40,7 @@ async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[st
     consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)
     # In a thread, because issuing RSA certificates can take a second.
     files = await asyncio.to_thread(files_of, step.files, context, {})
-    context.recorded = replace(context.recorded, key_hashes=context.state.key_hashes())
+    context.recorded = replace(context.recorded, key_hashes=context.state.read(ISSUED))
     async with open_consumer(consumer) as host:
         observed = await look_at_files(consumer, host)
         files = [with_other_authorities(file, step, consumer, observed, context) for file in files]
@@ -54,7 +55,7 @@ async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[st
         await host.keep_copies({path: copy_of(path) for path in of_user})
         record = new_record(new, consumer, observed)
         await host.write([*([waiting] if step.reloads else []), record, *new])
-        forget_clients(context.state.root, replaced)
+        forget_clients(context.state, replaced)
         if not step.reloads:
             return
         if not await host.why_not(stopped_command(consumer)):
@@ -82,7 +83,7 @@ def with_other_authorities(
     if file.path != step.paths[0]:
         return file
     # An earlier step of a rotation may have created an authority.
-    recorded = replace(context.recorded, all_authorities=all_authorities(context.state.root))
+    recorded = replace(context.recorded, all_authorities=all_authorities(context.state))
     known = known_authorities(context.wanted, recorded)
     if file.path == consumer.combined:
         text = combined_text(consumer, observed, file.data.decode(), known)
@@ -115,7 +116,7 @@ def access_in(step: UpdateConsumer, consumer: ConsumerSpec, context: StepContext
     user = password_user(consumer, context.wanted)
     if user is None:
         return ClientAccess(step.urls, *step.paths)
-    password = provide_password(context.state.root, user)
+    password = provide_password(context.state, user)
     return ClientAccess(step.urls, *step.paths, user.name, password)
 
 

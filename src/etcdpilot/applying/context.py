@@ -22,8 +22,9 @@ from etcdpilot.model.versions import Version
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members import ask, membership, patience_with
 from etcdpilot.observing.recorded_state import open_connection
-from etcdpilot.state.directory import Identity, StateFolder
+from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import Journal
+from etcdpilot.state.records import IDENTITY, Identity
 
 NOW_SECONDS = 0.05
 
@@ -47,7 +48,7 @@ class StepContext:
 
     wanted: ClusterSpec
     hosts: ClusterHosts
-    state: StateFolder
+    state: LockedState
     journal: Journal
     clock: Clock
     connection: ClusterConnection
@@ -116,7 +117,7 @@ class StepContext:
             recorded.member_ids,
             recorded.formed,
         )
-        self.state.write_identity(identity)
+        self.state.write(IDENTITY, identity)
         self.recorded = recorded
 
     async def reconnect(self) -> None:

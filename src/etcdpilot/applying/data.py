@@ -9,7 +9,7 @@ from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.steps import FreeHosts, MoveData, MoveDataAside, RenameData
-from etcdpilot.state.kept_data import KeptData, note_kept_data
+from etcdpilot.state.records import KEPT_DATA, KeptData
 from etcdpilot.state.restores import note_kept
 
 if TYPE_CHECKING:
@@ -67,7 +67,8 @@ async def rename_data(step: RenameData, context: StepContext) -> None:
 async def rename_on(name: str, path: str, suffix: str, context: StepContext) -> None:
     kept = await renamed(name, path, suffix, context)
     if kept:
-        note_kept_data(context.state, KeptData(name, context.wanted.machine(name).host, path, kept))
+        data = KeptData(name, context.wanted.machine(name).host, path, kept)
+        context.state.write(KEPT_DATA, (*context.state.read(KEPT_DATA), data))
 
 
 async def free(step: FreeHosts, context: StepContext) -> None:

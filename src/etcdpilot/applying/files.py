@@ -15,6 +15,7 @@ from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.files import FileToWrite
 from etcdpilot.model.steps import WriteFiles
 from etcdpilot.rendering.marker import with_last_run
+from etcdpilot.state.records import ISSUED
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -33,7 +34,7 @@ async def write(step: WriteFiles, context: StepContext) -> None:
             await replace_and_prove(member, served, ports, context)
             ready[member] = [file for file in files if file not in served]
     await gather_all(*(write_on(name, files, context) for name, files in ready.items() if files))
-    context.recorded = replace(context.recorded, key_hashes=context.state.key_hashes())
+    context.recorded = replace(context.recorded, key_hashes=context.state.read(ISSUED))
 
 
 async def write_on(name: str, files: list[FileToWrite], context: StepContext) -> None:

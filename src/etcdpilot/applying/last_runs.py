@@ -20,6 +20,7 @@ from etcdpilot.model.versions import Version
 from etcdpilot.rendering.certificate_files import files_owner
 from etcdpilot.rendering.marker import read_marker, with_last_run
 from etcdpilot.rendering.running import running_options
+from etcdpilot.state.records import LAST_RUNS
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -96,7 +97,7 @@ async def write(name: str, run: LastRun, marker: str, context: StepContext) -> N
     """To the state directory, then to the host, where commands with another state directory read
     it. `marker`: its present text."""
     runs = {**dict(context.recorded.last_runs), name: run}
-    context.state.write_last_runs(runs)
+    context.state.write(LAST_RUNS, dict(sorted(runs.items())))
     context.recorded = replace(context.recorded, last_runs=tuple(sorted(runs.items())))
     try:
         recorded = with_last_run(marker, run)

@@ -36,11 +36,11 @@ from etcdpilot.model.restoring import Restore, can_bump, restore_flags
 from etcdpilot.observing.members import ask
 from etcdpilot.state.restores import (
     delete_copies,
+    last_restore,
     note_former,
+    note_restore,
     note_revision,
-    read_restore,
     recovery_folder,
-    write_restore,
 )
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ PATIENCE = 60.0  # for a hash, a compaction or a defragmentation of a small data
 
 
 def record(context: StepContext) -> Restore:
-    found = read_restore(context.state)
+    found = last_restore(context.state)
     if found is None:
         raise Refused(
             "There is no interrupted restore to continue.",
@@ -145,7 +145,7 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> AsyncIter
     """Check the restored cluster. Alarms from the snapshot are disarmed first, because they would
     block all writes."""
     restore = record(context)
-    write_restore(context.state, restore.moved_on())
+    note_restore(context.state, restore.moved_on())
     hashes: dict[str, KeysHash | None] = {}
     if (wanted := restore.source.keys_hash) is not None:
         yield "comparing the hash of the keys on every member with the snapshot"
@@ -156,7 +156,7 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> AsyncIter
     is_compared = all(hashes.get(name) for name in step.members)
     health = await prove(context.connection, nonce=restore.cluster_id, compare=not is_compared)
     require_healthy(health, step.members)
-    write_restore(context.state, restore.moved_on(done=True))
+    note_restore(context.state, restore.moved_on(done=True))
     delete_copies(context.state)
 
 

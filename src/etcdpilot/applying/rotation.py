@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import replace
 from datetime import datetime
-from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying.certificates import authority_spec, write_operator
@@ -19,9 +18,10 @@ from etcdpilot.applying.trust import all_accept, all_refuse, all_show
 from etcdpilot.model.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.rotation import Rotation, RotationPhase
-from etcdpilot.observing.recorded_state import authority, authority_beside, digest, operator
-from etcdpilot.state import rotation as places
-from etcdpilot.state.directory import KeptPair, StateFolder
+from etcdpilot.observing.recorded_state import authority, authority_beside, operator, trust_digest
+from etcdpilot.state.directory import KeptPair, LockedState
+from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES
+from etcdpilot.state.rotation import note_rotation, retire_authority
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -45,43 +45,39 @@ async def ready_for(step: AdvanceCaRotation, context: StepContext) -> AsyncItera
         case RotationPhase.TRUSTING | RotationPhase.RESCUING:
             return
         case RotationPhase.ISSUING:
-            waits = all_accept(places.next_place, context)
+            waits = all_accept(NEXT_AUTHORITIES, context)
         case RotationPhase.RETIRING:
             waits = all_show(context)
         case RotationPhase.DONE:
             rotation = context.state.rotation()
             if rotation is not None and rotation.ended:
                 return  # an interrupted run has checked it, and has begun to replace the old files
-            waits = all_refuse(old_place, context)
+            waits = all_refuse(AUTHORITIES, context)
         case _:
             assert_never(step.to)
     async for on in waits:
         yield on
 
 
-def old_place(root: Path, name: str) -> Path:
-    return root / places.FOLDER / name
-
-
-def noted(step: AdvanceCaRotation, wanted: ClusterSpec, state: StateFolder, now: datetime) -> None:
+def noted(step: AdvanceCaRotation, wanted: ClusterSpec, state: LockedState, now: datetime) -> None:
     if step.to in (RotationPhase.TRUSTING, RotationPhase.RESCUING):
         make_next(step.names, wanted, state, now)
     before = state.rotation()
     if step.to is RotationPhase.DONE:
         if before is not None:
-            places.write_rotation(state.root, replace(before, ended=now.isoformat()))
+            note_rotation(state, replace(before, ended=now.isoformat()))
         return settle(step.names, state, before.began if before else "", now)
     began = before.began if before else f"{now:%Y-%m-%dT%H:%M:%SZ}"
-    places.write_rotation(state.root, Rotation(step.to, step.names, began))
+    note_rotation(state, Rotation(step.to, step.names, began))
     write_operator(wanted, state, now)
 
 
-def make_next(names: Iterable[str], wanted: ClusterSpec, state: StateFolder, now: datetime) -> None:
+def make_next(names: Iterable[str], wanted: ClusterSpec, state: LockedState, now: datetime) -> None:
     """Create the next authorities, except those that an interrupted run has already created."""
     from etcdpilot.pki.authority import make_authority
 
     for name in names:
-        if not places.is_there(places.next_place(state.root, name)):
+        if not state.has(NEXT_AUTHORITIES.pair(name)):
             if signer := wanted.tls.issuer.provided_authority:
                 pair = signer_pair(signer, wanted)
             else:
@@ -89,24 +85,24 @@ def make_next(names: Iterable[str], wanted: ClusterSpec, state: StateFolder, now
                 pair = KeptPair(
                     made.certificate_pem.decode(), kept_key(made.key_pem().decode(), wanted)
                 )
-            state.write_pair(places.next_place(state.root, name), pair)
+            state.write_pair(NEXT_AUTHORITIES.pair(name), pair)
 
 
-def settle(names: tuple[str, ...], state: StateFolder, began: str, now: datetime) -> None:
+def settle(names: tuple[str, ...], state: LockedState, began: str, now: datetime) -> None:
     """Make the new authorities the only ones. The old ones are kept under the identifiers of their
     keys."""
     for name in names:
-        places.settle(state.root, name, key_id(state, name))
-    places.write_rotation(state.root, Rotation(RotationPhase.DONE, names, began, now.isoformat()))
+        retire_authority(state, name, key_id(state, name))
+    note_rotation(state, Rotation(RotationPhase.DONE, names, began, now.isoformat()))
 
 
-def key_id(state: StateFolder, name: str) -> str:
+def key_id(state: LockedState, name: str) -> str:
     from etcdpilot.pki.reading import read_certificate
 
-    old = old_place(state.root, name)
-    if not places.is_there(old):
+    old = state.pair(AUTHORITIES.pair(name))
+    if old is None:
         return ""
-    return read_certificate(old.with_name(f"{name}.crt").read_bytes()).subject_key_id or "old"
+    return read_certificate(old.certificate.encode()).subject_key_id or "old"
 
 
 async def read_again(context: StepContext) -> None:
@@ -121,6 +117,6 @@ async def read_again(context: StepContext) -> None:
         rotation=state.rotation(),
         operator=(facts := operator(state)),
         has_operator=facts is not None,
-        operator_trust=digest(state.client_ca),
+        operator_trust=trust_digest(state),
     )
     await context.reconnect()

@@ -10,8 +10,9 @@ from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.given import Signer
 from etcdpilot.model.plans import Plan
-from etcdpilot.state.directory import KeptPair, StateFolder
+from etcdpilot.state.directory import KeptPair, LockedState, StateFolder
 from etcdpilot.state.passphrases import ca_passphrase, is_sealed
+from etcdpilot.state.records import AUTHORITIES
 
 
 def opened(pair: KeptPair) -> bytes | None:
@@ -40,10 +41,12 @@ def signer_pair(signer: Signer, wanted: ClusterSpec) -> KeptPair:
     return KeptPair(chain.decode(), kept_key(pair.key, wanted))
 
 
-def seal(name: str, wanted: ClusterSpec, state: StateFolder) -> None:
+def seal(name: str, wanted: ClusterSpec, state: LockedState) -> None:
     pair = state.authority(name)
     if pair is not None and not is_sealed(pair.key):
-        state.write_authority(name, KeptPair(pair.certificate, kept_key(pair.key, wanted)))
+        state.write_pair(
+            AUTHORITIES.pair(name), KeptPair(pair.certificate, kept_key(pair.key, wanted))
+        )
 
 
 def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:

@@ -24,13 +24,11 @@ from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_han
 from etcdpilot.observing.recorded_state import authority, trusted
 from etcdpilot.rendering.certificate_files import client_authority, peer_authority
 from etcdpilot.rendering.security import tls_options
+from etcdpilot.state.declaring import Family, PairRecords
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
-Place = Callable[
-    [Path, str], Path
-]  # returns the path of a pair for the state directory and the name of an authority
 DEADLINE = 20.0
 NO_WAY = (HandshakeOutcome.REFUSED, HandshakeOutcome.UNREACHABLE, HandshakeOutcome.TIMEOUT)
 PROBE_LIFETIME = timedelta(minutes=10)
@@ -49,13 +47,13 @@ class Listener:
         return f"the {self.role} port of {self.member}"
 
 
-def all_accept(place: Place, context: StepContext) -> AsyncIterator[str]:
+def all_accept(place: Family, context: StepContext) -> AsyncIterator[str]:
     """Wait until all members accept certificates of these authorities."""
     explain_error = "does not trust the new authority"
     return all_listeners(place, context, lambda _, met: met.accepted, explain_error)
 
 
-def all_refuse(place: Place, context: StepContext) -> AsyncIterator[str]:
+def all_refuse(place: Family, context: StepContext) -> AsyncIterator[str]:
     """Wait until all members reject certificates of these authorities."""
 
     def refuses(_: Listener, met: Handshake) -> bool:
@@ -77,7 +75,7 @@ def all_show(context: StepContext) -> AsyncIterator[str]:
 
 
 def all_listeners(
-    place: Place | None,
+    place: Family | None,
     context: StepContext,
     holds: Callable[[Listener, Handshake], bool],
     explain_error: str,
@@ -98,14 +96,14 @@ def all_listeners(
     return until(wrong, context.clock, DEADLINE, late=too_late)
 
 
-async def meet_all(place: Place | None, context: StepContext) -> list[tuple[Listener, Handshake]]:
+async def meet_all(place: Family | None, context: StepContext) -> list[tuple[Listener, Handshake]]:
     """A handshake with every listener, with a certificate of the authority at `place`, or without
     one."""
     with tempfile.TemporaryDirectory(prefix="etcdpilot-") as folder:
         wanted = [
             each
             for each in listeners(context)
-            if place is None or can_sign(place(context.state.root, each.authority), context)
+            if place is None or can_sign(place.pair(each.authority), context)
         ]
         shown = {
             (each.role, each.visitor): probe(place, each, Path(folder), context) for each in wanted
@@ -128,11 +126,11 @@ async def meet_all(place: Place | None, context: StepContext) -> list[tuple[List
     ]
 
 
-def can_sign(stem: Path, context: StepContext) -> bool:
+def can_sign(place: PairRecords, context: StepContext) -> bool:
     """Whether the authority exists and has not expired."""
     from etcdpilot.pki.reading import read_certificate
 
-    pair = context.state.pair_at(stem)
+    pair = context.state.pair(place)
     return (
         pair is not None
         and read_certificate(pair.certificate.encode()).not_after > context.clock.now()
@@ -171,7 +169,7 @@ def anchors(name: str, context: StepContext) -> bytes:
 
 
 def probe(
-    place: Place | None, listener: Listener, folder: Path, context: StepContext
+    place: Family | None, listener: Listener, folder: Path, context: StepContext
 ) -> ClientPair | None:
     """A client certificate for some minutes, in a temporary folder. It contains no hosts, which a
     peer listener would compare with our address."""
@@ -179,7 +177,7 @@ def probe(
         return None
     from etcdpilot.pki.authority import issue, load_authority
 
-    pair = context.state.pair_at(place(context.state.root, listener.authority))
+    pair = context.state.pair(place.pair(listener.authority))
     assert pair is not None
     spec = CertificateSpec.of_client(
         listener.visitor, authority=listener.authority, lifetime=PROBE_LIFETIME

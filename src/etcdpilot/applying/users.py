@@ -110,13 +110,13 @@ async def set_login(user: UserSpec, context: StepContext, *, new: bool) -> None:
     """The digest is recorded last, so that an interrupted change is repeated."""
     auth, state = auth_of(context), context.state
     by_password = user.login is Login.PASSWORD or user.name == ROOT
-    password = provide_password(state.root, user) if by_password else ""
+    password = provide_password(state, user) if by_password else ""
     if not (new and await is_added(user.name, password, auth)):
         # The old password must not work any more once the user has a certificate.
         await auth.change_password(user.name, password or secrets.token_urlsafe(24))
         if by_password and not await accepts(user.name, password, auth):
             await create_again(user, password, auth)
-    note_login(state.root, user.name, digest_of(context.recorded.cluster_id, password))
+    note_login(state, user.name, digest_of(context.recorded.cluster_id, password))
 
 
 async def is_added(user: str, password: str, auth: Auth) -> bool:
@@ -155,7 +155,7 @@ async def remove_user(step: RemoveUser, context: StepContext) -> None:
     if step.user in await administrators(context):
         await take_back_root(step.user, context)
     await once(lambda: auth_of(context).delete_user(step.user), NotFound)
-    note_login(context.state.root, step.user, "")
+    note_login(context.state, step.user, "")
 
 
 async def administrators(context: StepContext) -> list[str]:
@@ -172,7 +172,7 @@ async def take_back_root(user: str, context: StepContext) -> None:
     """Such a user could set passwords for others, and go on under their names. So these are
     replaced. If that is interrupted, the missing records cause it to be repeated."""
     for each in users_with_certificates(context):
-        note_login(context.state.root, each.name, "")
+        note_login(context.state, each.name, "")
     with suppress(Rejected):  # the user or its role is already gone
         await auth_of(context).revoke_role(user, ROOT)
     await replace_passwords(context)
@@ -187,7 +187,7 @@ async def enable(step: EnableAuthentication, context: StepContext) -> AsyncItera
     await context.reconnect()  # without TLS, from now on with the password of root
     programs = [each for each in context.wanted.consumers if each.title in step.programs]
     running = await working(programs)
-    note_checked(context.state.root, checked=False)
+    note_checked(context.state, checked=False)
     try:
         await auth_of(context).enable()  # may succeed even if its answer is lost
         await replace_passwords(context)
@@ -199,7 +199,7 @@ async def enable(step: EnableAuthentication, context: StepContext) -> AsyncItera
     except BaseException:
         await asyncio.shield(disable_again(context))
         raise
-    note_checked(context.state.root, checked=True)
+    note_checked(context.state, checked=True)
 
 
 async def working(programs: list[ConsumerSpec]) -> list[tuple[ConsumerSpec, int]]:
@@ -252,11 +252,11 @@ async def require_access(context: StepContext) -> None:
     await auth.users()
     for user in context.wanted.auth.users if context.wanted.auth else ():
         if user.login is Login.PASSWORD:
-            password = provide_password(context.state.root, user)
+            password = provide_password(context.state, user)
             try:
                 await auth.check_password(user.name, password)
             except Denied as error:
-                note_login(context.state.root, user.name, "")
+                note_login(context.state, user.name, "")
                 raise ClusterFailed(
                     f"{user.name} could not log in, so authentication was disabled again.",
                     why=error.why,
@@ -290,5 +290,5 @@ async def disable_again(context: StepContext) -> None:
         await auth_of(context).disable()
     except EtcdpilotError:
         await context.connection.close()
-        context.connection.log_in_as(ROOT, root_password(context.state.root))
+        context.connection.log_in_as(ROOT, root_password(context.state))
         await auth_of(context).disable()

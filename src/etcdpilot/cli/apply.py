@@ -96,7 +96,7 @@ def apply_proposal(
     """Carry out what `upkeep run` has proposed, also on an external cluster."""
     from etcdpilot.console.endpoints import ExternalCluster, from_file
     from etcdpilot.state.directory import StateFolder
-    from etcdpilot.state.proposals import drop_proposal
+    from etcdpilot.state.upkeep import drop_proposal
     from etcdpilot.workflows.upkeep.unattended import change_for
 
     found = select_cluster(file, state, needs_hosts=False)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NoReturn
 import click
 
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
-from etcdpilot.console.selecting import SelectedCluster, with_file
+from etcdpilot.console.selecting import SelectedCluster, need_credentials, with_file
 from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.users import ROOT
@@ -96,7 +96,7 @@ def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[str, s
     """Without TLS, etcdpilot logs in with a password if the cluster has users."""
     if chosen.wanted.encrypted or any(word.startswith("--user") for word in arguments):
         return {}
-    password = root_password(chosen.state.absolute())
+    password = root_password(StateFolder(chosen.state.absolute()))
     return {"ETCDCTL_USER": ROOT, "ETCDCTL_PASSWORD": password} if password else {}
 
 
@@ -231,6 +231,8 @@ def require_loopback_named(chosen: SelectedCluster) -> None:
 
 
 def access(chosen: SelectedCluster) -> EtcdctlConnection:
+    if chosen.wanted.encrypted:
+        need_credentials(chosen, "ctl")
     return EtcdctlConnection(
         chosen.wanted.client_urls, chosen.state.absolute() if chosen.wanted.encrypted else None
     )

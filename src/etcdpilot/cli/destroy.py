@@ -24,7 +24,8 @@ from etcdpilot.console.text import wrapped
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.schedules import is_installed, noted_schedules, timer_name, upkeep_timer
+from etcdpilot.state.records import SCHEDULES
+from etcdpilot.state.schedules import is_installed, timer_name, upkeep_timer
 
 if TYPE_CHECKING:
     from etcdpilot.model.cluster import ClusterSpec
@@ -85,7 +86,7 @@ def destroy(
         return
     chosen = select_cluster(str(LOCAL_FOLDER / name / "cluster.yaml") if name else file, state)
     nothing = f"No member of {chosen.wanted.name} runs."
-    cron_line = noted_schedules(StateFolder(chosen.state)).cron_line
+    cron_line = StateFolder(chosen.state).read(SCHEDULES).cron_line
     terminal = Terminal(
         lambda context, plan: confirm(context, meant),
         format_of(output, events=events),

@@ -20,7 +20,9 @@ from etcdpilot.releases.etcdctl import (
     environment_for,
     find_etcdctl,
 )
-from etcdpilot.state.users import PASSWORDS, password_of
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import PASSWORDS
+from etcdpilot.state.users import password_of
 
 if TYPE_CHECKING:
     from etcdpilot.model.consumers import Program
@@ -77,7 +79,7 @@ def env(
         else:
             click.echo(f"export {name}={shlex.quote(value)}")
     if root_login(chosen, ()):
-        path = chosen.state.absolute() / PASSWORDS / ROOT
+        path = chosen.state.absolute() / PASSWORDS[ROOT].name
         click.echo(f'export ETCDCTL_USER={ROOT} ETCDCTL_PASSWORD="$(cat {shlex.quote(str(path))})"')
     tool = find_etcdctl_or_none(chosen)
     if tool is not None and shutil.which("etcdctl") is None:
@@ -124,7 +126,7 @@ def with_login(chosen: SelectedCluster, program: Program, access: ClientAccess) 
     user = auth.user(names[0] if names else program.value) if auth else None
     if user is None or not program.uses_http:
         return access
-    password = password_of(chosen.state.absolute(), user)
+    password = password_of(StateFolder(chosen.state.absolute()), user)
     return access if password is None else replace(access, user=user.name, password=password)
 
 
@@ -142,7 +144,7 @@ def find_certificate(
             return default_paths(consumer), (
                 f"`etcdpilot apply` writes these files on the hosts of {name}.",
             )
-    for client in reversed(issued_clients(chosen.state.absolute())):
+    for client in reversed(issued_clients(StateFolder(chosen.state.absolute()))):
         if client.name == name:
             place = f"{client.directory}/{name}"
             return (f"{client.directory}/ca.crt", f"{place}.crt", f"{place}.key"), ()

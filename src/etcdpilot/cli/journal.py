@@ -27,7 +27,7 @@ def journal(file: str | None, state: str | None, output: str, last: int) -> None
     from etcdpilot.state.directory import StateFolder
     from etcdpilot.state.journal import entries
 
-    found = list(entries(StateFolder(select_cluster(file, state, needs_hosts=False).state).journal))
+    found = list(entries(StateFolder(select_cluster(file, state, needs_hosts=False).state)))
     if output == "json":
         click.echo(json.dumps([asdict(entry) for entry in found[-last:]], indent=2))
     else:

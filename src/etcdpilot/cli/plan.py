@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents, plans
-from etcdpilot.console.changes import state_without_lock
 from etcdpilot.console.dialog import (
     wants_details,
 )
@@ -64,12 +63,17 @@ def plan(
 
 
 async def make_plan(chosen: SelectedCluster, *, is_saved: bool) -> Plan:
-    """Plan without the lock."""
+    """Plan without the lock. A saved plan of a new cluster relies on its token, so that is
+    recorded. The plan cannot carry it: a discovery token is a secret."""
     from etcdpilot.workflows import opening, operations
+    from etcdpilot.workflows.unfinished import require_allowed
 
-    state = state_without_lock(chosen, is_saved=is_saved)
-    async with opening.open_cluster(chosen.wanted, state, chosen.warnings) as context:
-        return await operations.plan(context)
+    async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+        await require_allowed(context, "apply")
+        found = await operations.plan(context)
+        if is_saved and not context.identity.formed:
+            opening.keep_assumed(context, "plan --out")
+        return found
 
 
 def save_plan(path: Path, found: Plan, files: Mapping[str, str]) -> None:

@@ -19,6 +19,7 @@ from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.restore_steps import PrepareData
+from etcdpilot.state.restores import last_restore
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans import Plan
@@ -153,11 +154,10 @@ async def restore_snapshot(
 ) -> None:
     from etcdpilot.observing.restoring import Terms
     from etcdpilot.state.directory import StateFolder
-    from etcdpilot.state.restores import read_restore
     from etcdpilot.workflows.restore import SnapshotFile, SnapshotRestore, continued
 
     state, selecting = StateFolder(chosen.state), selection()
-    before = read_restore(state)
+    before = last_restore(state)
     if choice.snapshot_name is None:
         if before is not None and before.done:
             if not events:
@@ -243,9 +243,8 @@ def confirm_restore(consent: Consent) -> Question:
 def after_text(chosen: SelectedCluster) -> str:
     """What to do with the programs that use the cluster."""
     from etcdpilot.state.directory import StateFolder
-    from etcdpilot.state.restores import read_restore
 
-    restore = read_restore(StateFolder(chosen.state))
+    restore = last_restore(StateFolder(chosen.state))
     programs = restore.source.programs.after_restore if restore is not None else ()
     others = "Restart programs that watch keys, so that they read them again."
     if restore is not None and restore.bump:

@@ -12,7 +12,7 @@ import click
 
 from etcdpilot.console.backup_stores import find_where, with_store
 from etcdpilot.console.groups import Verbs
-from etcdpilot.console.selecting import select_cluster, with_file
+from etcdpilot.console.selecting import need_credentials, select_cluster, with_file
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean
 from etcdpilot.files.writing import write_private
@@ -48,6 +48,7 @@ def export(file: str | None, state: str | None, target: str) -> None:
             f"{path} is already there.",
             remedy="Choose another file name. Exports are never overwritten.",
         )
+    need_credentials(chosen, "state export")
     folder = StateFolder(chosen.state)
     sealed = export_state(folder, passphrase(confirm=True))
     try:
@@ -70,9 +71,8 @@ def import_(file: str | None, state: str | None, source: str) -> None:
     except OSError as error:
         raise SpecError(f"{source} cannot be read.", why=f"{error.strerror}.") from error
     found = opened_export(sealed, passphrase(confirm=False), source)
-    folder = StateFolder(chosen.state)
-    with locked(folder, "state import", datetime.now(UTC)):
-        before = import_state(folder, chosen.wanted.name, found, source)
+    with locked(StateFolder(chosen.state), "state import", datetime.now(UTC)) as held:
+        before = import_state(held, chosen.wanted.name, found, source)
     if before is not None:
         click.echo(f"The earlier files are in {before}.", err=True)
     say(

@@ -18,7 +18,6 @@ from etcdpilot.console.selecting import SelectedCluster, with_file, with_output
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.kept_data import is_being_destroyed
 
 if TYPE_CHECKING:
     from etcdpilot.model.status import Status
@@ -43,7 +42,7 @@ def status(file: str | None, state: str | None, output: str, external: ExternalC
         if (
             not found.healthy
             and isinstance(chosen, SelectedCluster)
-            and is_being_destroyed(chosen.state)
+            and StateFolder(chosen.state).is_being_destroyed
         ):
             say("! Somebody has begun to destroy this cluster. To finish:  " + Command("destroy"))
         else:

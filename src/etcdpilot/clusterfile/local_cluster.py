@@ -15,8 +15,7 @@ from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases.local_binaries import LocalBinary, named
-from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.lock import alone_in
+from etcdpilot.state.store import RecordDirectory, alone_in
 
 FIRST_PORT = 2379
 # The kernel uses higher ports for outgoing connections, which could take the port of a stopped
@@ -119,7 +118,7 @@ def begin(file: Path, text: str) -> bool:
     Returns whether this one wrote it.
 
     Raises SpecError if the file cannot be written."""
-    StateFolder(file.parent).make()
+    RecordDirectory(file.parent).make()
     try:
         with alone_in(file.parent):
             if file.exists():

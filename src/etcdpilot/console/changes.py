@@ -25,24 +25,8 @@ from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import SaveSnapshot
 
 if TYPE_CHECKING:
-    from etcdpilot.state.directory import StateFolder
     from etcdpilot.workflows.execute import Change, Edit, Outcome, Planner
     from etcdpilot.workflows.opening import ClusterContext
-
-
-def state_without_lock(chosen: SelectedCluster, *, is_saved: bool = False) -> StateFolder:
-    """Nothing is recorded in it, because another command may be changing the cluster. Exceptions
-    are new clusters that are found by discovery or DNS, so that `apply` uses the same token and
-    names, and saved plans of new clusters, because `apply` compares their identity."""
-    from etcdpilot.model.cluster import Static
-    from etcdpilot.state.directory import StateFolder
-
-    state = StateFolder(chosen.state)
-    identity = state.identity()
-    is_new = identity is None or not identity.formed
-    if not is_new or (not is_saved and isinstance(chosen.wanted.bootstrap, Static)):
-        state.defer_records()
-    return state
 
 
 def carry_out(

@@ -32,6 +32,7 @@ from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
+    from etcdpilot.model.plans import Plan
     from etcdpilot.workflows.execute import Change, Dialog, Outcome
     from etcdpilot.workflows.opening import ClusterContext
 
@@ -281,6 +282,15 @@ async def carry_out_on(
     if isinstance(chosen, ExternalCluster):
         return await execute_external(chosen.config(), chosen.name, chosen.state, change, dialog)
     return await execute(chosen.file, chosen.state, change, dialog)
+
+
+async def preview_on(chosen: SelectedCluster | ExternalCluster, change: Change) -> Plan:
+    from etcdpilot.workflows.execute import plan_if_allowed, preview
+
+    if isinstance(chosen, ExternalCluster):
+        async with opened(chosen, chosen) as context:
+            return await plan_if_allowed(context, change)
+    return await preview(chosen.file, chosen.state, change)
 
 
 def with_endpoints(command: Callback) -> Callback:

@@ -17,7 +17,7 @@ from etcdpilot.libs.identifiers import plain_hex
 if TYPE_CHECKING:
     from etcdpilot.model.status import MemberRow, Status
     from etcdpilot.workflows.execute import Outcome, Planner
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.opening import LockedContext
 
 
 def add(chosen: ExternalCluster, name: str, host: str | None, *, yes: bool, events: bool) -> None:
@@ -106,7 +106,7 @@ def carry_out(
     *,
     yes: bool,
     events: bool,
-    record: Callable[[ClusterContext], None] | None = None,
+    record: Callable[[LockedContext], None] | None = None,
 ) -> Outcome | None:
     """None if the output is for a program. `record` is called before the first step."""
     from etcdpilot.workflows.execute import Change, record_nothing

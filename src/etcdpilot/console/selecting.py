@@ -23,6 +23,7 @@ from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.interfaces import with_addresses
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder, state_root
+from etcdpilot.state.records import ADDRESSES, IDENTITY
 
 LOCAL_FOLDER = Path(".etcdpilot")
 Callback = Callable[..., Any]
@@ -100,7 +101,7 @@ def select_cluster(
         refuse_copy(path, wanted, root)
     keep_owner(root)
     return SelectedCluster(
-        path, with_addresses(wanted, StateFolder(root).addresses()), root, warnings
+        path, with_addresses(wanted, StateFolder(root).read(ADDRESSES)), root, warnings
     )
 
 
@@ -118,7 +119,7 @@ def is_link_to_cluster(link: Path, wanted: ClusterSpec) -> bool:
         if any((folder / "members" / member.name / "run").exists() for member in wanted.members):
             return True
         has_own_file = state != folder and (state / "cluster.yaml").exists()
-        return (state / "identity.json").exists() and not has_own_file
+        return (state / IDENTITY.name).exists() and not has_own_file
 
     return was_built_from(link.resolve()) and not was_built_from(link)
 
@@ -138,6 +139,14 @@ def require_records(chosen: SelectedCluster, impossible: str) -> None:
                 Command("state import FILE"),
             ),
         )
+
+
+def need_credentials(chosen: SelectedCluster, command: str) -> None:
+    """See `fetch_credentials`. Other clusters are spared its imports."""
+    if chosen.wanted.adopted is not None:
+        from etcdpilot.workflows.opening import fetch_credentials
+
+        fetch_credentials(chosen.wanted, chosen.state, command)
 
 
 def keep_owner(state: Path) -> None:

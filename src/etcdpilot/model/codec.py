@@ -3,6 +3,9 @@
 A dataclass becomes an object with its type under `is`, an Enum its value, a tuple a list, a time
 its ISO form, and a duration its seconds. Only types in the annotations of fields are created. A
 field with a default may be missing, because earlier releases did not have it.
+
+Most records of the state directory are not `tagged`: their objects have no `is`, a version is a
+text, and fields that this release does not know are ignored.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from typing import Any, Union, get_args, get_origin, get_type_hints
 from etcdpilot.model.advice import UNSELECTED, Part, Remedy, rendered
 from etcdpilot.model.member_refs import MemberRef, read_member
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.versions import Version
 
 PLAIN = (str, int, float, bool)
 TAG = "is"
@@ -36,7 +40,7 @@ FORMER_NAMES = {
 }
 
 
-def encode(value: object, shown_for: Selection | None = None) -> Any:
+def encode(value: object, shown_for: Selection | None = None, *, tagged: bool = True) -> Any:
     """TypeError for types that plans do not contain, such as bytes. `shown_for`: advice becomes
     text for that cluster, because the document is output and is not read again."""
     if value is None or type(value) in (*PLAIN, MemberRef):
@@ -47,16 +51,20 @@ def encode(value: object, shown_for: Selection | None = None) -> Any:
         return value.isoformat()
     if isinstance(value, timedelta):
         return value.total_seconds()
-    if isinstance(value, tuple):
-        return [encode(each, shown_for) for each in value]
+    if isinstance(value, tuple | list):
+        return [encode(each, shown_for, tagged=tagged) for each in value]
+    if isinstance(value, dict):
+        return {name: encode(each, shown_for, tagged=tagged) for name, each in value.items()}
+    if isinstance(value, Version) and not tagged:
+        return str(value)
     if isinstance(value, Remedy) and (shown_for or not value.commands):
         return rendered(value, shown_for or UNSELECTED)
     if isinstance(value, Remedy):
         return {TAG: Remedy.__name__, "parts": encode(value.parts)}
     if is_dataclass(value) and not isinstance(value, type):
-        return {TAG: type(value).__name__} | {
-            each.name: encode(getattr(value, each.name), shown_for) for each in fields(value)
-        }
+        tag = {TAG: type(value).__name__} if tagged else {}
+        content = {each.name: getattr(value, each.name) for each in fields(value)}
+        return encode(tag | content, shown_for, tagged=tagged)
     raise TypeError(f"{type(value).__name__} cannot be part of a plan")
 
 
@@ -67,6 +75,13 @@ def decode(kind: Any, document: Any) -> Any:
         return of_union(get_args(kind), document)
     if origin is tuple:
         return of_tuple(get_args(kind), document)
+    if origin is dict:
+        values = get_args(kind)[1]
+        return {name: decode(values, each) for name, each in of_plain(dict, document).items()}
+    if kind is Any:
+        return document
+    if kind is Version and isinstance(document, str):
+        return Version.parse(document)
     if kind is type(None) or kind in PLAIN:
         return of_plain(kind, document)
     if kind is Remedy and isinstance(document, dict):
@@ -75,12 +90,19 @@ def decode(kind: Any, document: Any) -> Any:
         if issubclass(kind, Enum):
             return kind(document)
         if issubclass(kind, datetime):
-            return datetime.fromisoformat(document)
+            return of_time(document)
         if issubclass(kind, timedelta):
             return timedelta(seconds=document)
     except TypeError as error:
         raise ValueError(str(error)) from error
     return of_dataclass(kind, document)
+
+
+def of_time(document: str) -> datetime:
+    time = datetime.fromisoformat(document)
+    if time.tzinfo is None:
+        raise ValueError(f"{document!r} has no time zone")
+    return time
 
 
 def of_plain(kind: type, document: Any) -> Any:
@@ -129,10 +151,14 @@ def of_union(kinds: tuple[Any, ...], document: Any) -> Any:
 
 
 def of_dataclass(kind: Any, document: Any) -> Any:
-    if not isinstance(document, dict) or type_name(document) != kind.__name__:
+    if not isinstance(document, dict) or type_name(document) not in (None, kind.__name__):
         raise ValueError(f"{document!r} is not a {kind.__name__}")
     hints = hints_of(kind)
-    required = {each.name for each in fields(kind) if each.default is MISSING}
+    if TAG not in document:
+        document = {name: each for name, each in document.items() if name in hints}
+    required = {
+        each.name for each in fields(kind) if each.default is each.default_factory is MISSING
+    }
     if odd := (required - set(document)) | (set(document) - {TAG, *hints}):
         raise ValueError(f"{kind.__name__} has missing or unknown fields: {', '.join(sorted(odd))}")
     return kind(

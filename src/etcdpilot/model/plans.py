@@ -53,12 +53,6 @@ class PlanningInput:
             return True
         return isinstance(self.observed.etcd.members, Known) and not markers
 
-    @property
-    def being_destroyed(self) -> bool:
-        """False if `destroy` was interrupted before it stopped a member: the user may have changed
-        their mind."""
-        return self.recorded.being_destroyed and not self.observed.membership.quorum.is_complete
-
 
 @dataclass(frozen=True, slots=True)
 class PlannedStep:

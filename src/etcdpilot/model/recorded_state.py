@@ -88,7 +88,7 @@ class RecordedState:
     has_root_password: bool = False  # of etcd's user root
     members_back_up: bool = False  # with timers on their hosts
     paused: tuple[str, ...] = ()  # consumers whose automatic failover etcdpilot has paused
-    being_destroyed: bool = False  # `destroy` has begun and is not finished
+    is_between_clusters: bool = False  # a restore has stopped the old one, the new one is not up
     all_authorities: tuple[tuple[str, str], ...] = ()  # name, PEM; also next and retired ones
 
     @property

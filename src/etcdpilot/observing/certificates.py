@@ -30,6 +30,7 @@ from etcdpilot.pki.remedies import issue_again
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import CLIENT_CA
 
 CONTROLLER = "controller"
 
@@ -71,7 +72,7 @@ def anchors(state: StateFolder, recorded: RecordedState) -> bytes:
     """The authorities that may have signed the certificates of the members; empty if none is
     known."""
     texts = [each.certificate for each in (*recorded.authorities, *recorded.beside)]
-    given = state.client_ca.read_text() if state.client_ca.exists() and not texts else ""
+    given = "" if texts else (state.read(CLIENT_CA) or b"").decode()
     return "".join((*texts, given)).encode()
 
 
@@ -86,7 +87,7 @@ def controller_rows(inputs: CertificateInput) -> Iterator[CertificateRow]:
         yield replace(row, age=other)
     if inputs.recorded.operator is not None:
         yield operator_row(inputs.recorded.operator, inputs)
-    for client in issued_clients(inputs.state.root):
+    for client in issued_clients(inputs.state):
         yield client_row(client, inputs)
 
 
@@ -111,12 +112,8 @@ def operator_row(facts: CertificateFacts, inputs: CertificateInput) -> Certifica
     from etcdpilot.pki.checks import CertificateContext, check_certificate
 
     pair = inputs.state.operator()
-    given = not inputs.wanted.tls.issuer.issues_here and inputs.state.client_ca.exists()
-    trusted = (
-        inputs.state.client_ca.read_bytes()
-        if given
-        else inputs.trusted(client_authority(inputs.wanted))
-    )
+    given = None if inputs.wanted.tls.issuer.issues_here else inputs.state.read(CLIENT_CA)
+    trusted = given or inputs.trusted(client_authority(inputs.wanted))
     way_up = chain_of(pair.certificate, trusted) if pair else ()
     use = CertificateContext(
         f"{CONTROLLER} client.crt", inputs.issuer, Purpose.CLIENT, chain=way_up

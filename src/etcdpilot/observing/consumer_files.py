@@ -15,6 +15,7 @@ from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.rendering.consumer_files import default_paths, named_paths, password_user
 from etcdpilot.rendering.consumer_trust import SYSTEM, trusted_before
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import NO_PASSWORD, password_of
 
 NOT_CREATED_YET = "(not created yet)"  # differs from what any program has in its settings
@@ -22,8 +23,8 @@ NOT_CREATED_YET = "(not created yet)"  # differs from what any program has in it
 ConsumersObservation = tuple[tuple[str, Known[ConsumerObservation] | Unknown], ...]
 
 
-async def look_at_consumers(wanted: ClusterSpec, state: Path) -> ConsumersObservation:
-    """By title. `state`: the state directory."""
+async def look_at_consumers(wanted: ClusterSpec, state: StateFolder) -> ConsumersObservation:
+    """By title."""
     users = [password_user(consumer, wanted) for consumer in wanted.consumers]
     passwords = [
         (password_of(state, user) or NOT_CREATED_YET) if user else NO_PASSWORD for user in users

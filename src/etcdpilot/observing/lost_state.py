@@ -11,7 +11,7 @@ from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.observation import HostObservation, Marker, Observation
 from etcdpilot.rendering.running import running_options
-from etcdpilot.state.directory import Identity
+from etcdpilot.state.records import Identity
 
 # In an env file, a unit or a script: ETCD_INITIAL_CLUSTER_TOKEN="…", --initial-cluster-token=…
 TOKEN = re.compile(r"initial[-_]cluster[-_]token[= ]+[\"']?([^\"'\s\\]+)", re.IGNORECASE)

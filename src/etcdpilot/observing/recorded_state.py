@@ -23,12 +23,23 @@ from etcdpilot.model.member_refs import earlier, read_member
 from etcdpilot.model.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.model.users import ROOT
 from etcdpilot.state.clients import issued_clients
-from etcdpilot.state.directory import Identity, KeptPair, StateFolder, damaged, text_of
-from etcdpilot.state.kept_data import is_being_destroyed
+from etcdpilot.state.declaring import PairRecords
+from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.passphrases import is_sealed
 from etcdpilot.state.paused import paused_programs
-from etcdpilot.state.rotation import all_authorities, beside_place, ended_rotation, signing_place
-from etcdpilot.state.schedules import noted_schedules
+from etcdpilot.state.records import (
+    CLIENT_CA,
+    FORMER,
+    ISSUED,
+    LAST_RUNS,
+    NEW_OPERATOR,
+    OPERATOR_CERTIFICATE,
+    SCHEDULES,
+    Identity,
+    damaged,
+)
+from etcdpilot.state.restores import begun
+from etcdpilot.state.rotation import all_authorities, beside_place, ended_rotation
 from etcdpilot.state.users import root_password
 
 _FACTS: dict[str, AuthorityKept] = {}
@@ -42,42 +53,41 @@ def remember_identity(identity: Identity) -> RecordedState:
 
 def remember(state: StateFolder, identity: Identity) -> RecordedState:
     """Everything that a plan needs."""
-    from etcdpilot.state.restores import read_former
 
     facts = operator(state)
     return replace(
         remember_identity(identity),
         authorities=tuple(kept for name in state.authorities() if (kept := authority(state, name))),
         has_operator=facts is not None and credentials(state) is not None,
-        key_hashes=state.key_hashes(),
+        key_hashes=state.read(ISSUED),
         rotation=state.rotation(),
-        rotated=ended_rotation(state.root),
+        rotated=ended_rotation(state),
         backed_up=newest_backup(state),
         beside=tuple(
             kept for name in state.authorities() if (kept := authority_beside(state, name))
         ),
         operator=facts,
-        operator_trust=digest(state.client_ca),
-        former=read_former(state),
+        operator_trust=trust_digest(state),
+        former=state.read(FORMER),
         tried=identity.tried,
-        clients=issued_clients(state.root),
-        last_runs=tuple(sorted(state.last_runs().items())),
-        has_root_password=bool(root_password(state.root)),
-        members_back_up=noted_schedules(state).members,
+        clients=issued_clients(state),
+        last_runs=tuple(sorted(state.read(LAST_RUNS).items())),
+        has_root_password=bool(root_password(state)),
+        members_back_up=state.read(SCHEDULES).members,
         paused=paused_programs(state),
-        all_authorities=all_authorities(state.root),
-        being_destroyed=is_being_destroyed(state.root),
+        all_authorities=all_authorities(state),
+        is_between_clusters=begun(state) is not None,
     )
 
 
 def authority(state: StateFolder, name: str) -> AuthorityKept | None:
     """The authority that signs now."""
-    return with_facts(name, state.authority(name), signing_place(state.root, name))
+    return with_facts(state, name, state.signing_place(name))
 
 
 def authority_beside(state: StateFolder, name: str) -> AuthorityKept | None:
     """The second authority that is trusted during a rotation."""
-    return with_facts(name, state.authority_beside(name), beside_place(state.root, name))
+    return with_facts(state, name, beside_place(state, name))
 
 
 def trusted(state: StateFolder, name: str) -> tuple[AuthorityKept, ...]:
@@ -109,12 +119,13 @@ def newest_backup(state: StateFolder) -> datetime | None:
     return max(times, default=None)
 
 
-def digest(path: Path) -> str:
-    return hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else ""
+def trust_digest(state: StateFolder) -> str:
+    trusted = state.read(CLIENT_CA)
+    return "" if trusted is None else hashlib.sha256(trusted).hexdigest()
 
 
-def with_facts(name: str, pair: KeptPair | None, place: Path | None) -> AuthorityKept | None:
-    if pair is None or place is None:
+def with_facts(state: StateFolder, name: str, place: PairRecords | None) -> AuthorityKept | None:
+    if place is None or (pair := state.pair(place)) is None:
         return None
     own = without_chain(pair.certificate)
     if own not in _FACTS:
@@ -123,7 +134,7 @@ def with_facts(name: str, pair: KeptPair | None, place: Path | None) -> Authorit
         try:
             _FACTS[own] = AuthorityKept(name, own, read_certificate(own.encode()))
         except SpecError as error:
-            raise damaged(place.with_name(f"{place.name}.crt"), error.why or error.what) from None
+            raise damaged(state.root / place.certificate.name, error.why or error.what) from None
     return replace(_FACTS[own], sealed=is_sealed(pair.key))
 
 
@@ -163,21 +174,18 @@ def open_connection(
         former_ids=former_ids(state),
         avoided=may_have_missed_a_restore(state, own),
     )
-    if (plain_before or not wanted.encrypted) and (password := root_password(state.root)):
+    if (plain_before or not wanted.encrypted) and (password := root_password(state)):
         connection.log_in_as(ROOT, password)  # a certificate says who we are only with TLS
     return connection
 
 
 def former_ids(state: StateFolder) -> frozenset[str]:
     """Like `RecordedState.former_ids`."""
-    if not state.was_restored:  # saves `status` the imports
-        return frozenset()
-    from etcdpilot.state.restores import read_former
 
     identity = state.identity()
     if identity is None:
         return frozenset()
-    return replace(remember_identity(identity), former=read_former(state)).former_ids
+    return replace(remember_identity(identity), former=state.read(FORMER)).former_ids
 
 
 def may_have_missed_a_restore(state: StateFolder, names: Iterable[str]) -> frozenset[str]:
@@ -199,9 +207,9 @@ def credentials(state: StateFolder) -> TlsCredentials | None:
     """
     try:
         pair = state.operator()
-        if pair is None or not state.client_ca.exists():
+        if pair is None or state.read(CLIENT_CA) is None:
             return None
-        authorities = text_of(state.client_ca)
+        authorities = state.pem(CLIENT_CA)
         with suppress(pem.PemError):  # an earlier release has copied given files as they were
             authorities, pair = (
                 pem.certificates(authorities.encode()).decode(),
@@ -212,7 +220,7 @@ def credentials(state: StateFolder) -> TlsCredentials | None:
             )
         if not can_be_used(authorities, pair):
             require_certificates(state.client_ca, authorities)
-            if not (is_sealed(pair.key) or state.operator_to_write() or belong_together(state)):
+            if not (is_sealed(pair.key) or state.read(NEW_OPERATOR) or belong_together(state)):
                 return None
     except SpecError as error:
         if not state.authorities():  # etcdpilot cannot issue new ones
@@ -258,7 +266,7 @@ def belong_together(state: StateFolder) -> bool:
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
             return False
-        require_certificates(state.operator_certificate, text_of(state.operator_certificate))
+        require_certificates(state.operator_certificate, state.pem(OPERATOR_CERTIFICATE))
         pair = f"{state.operator_certificate}, or its key {state.operator_key.name},"
         raise damaged(pair, f"OpenSSL cannot use them: {error}.") from None
     return True

@@ -19,19 +19,22 @@ from etcdpilot.model.users import (
     operator_user,
 )
 from etcdpilot.observing.members import DECIDING_SECONDS, cause_of
-from etcdpilot.state.users import digest_of, is_checked, password_of, programs_by_user, read_logins
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import LOGINS
+from etcdpilot.state.users import digest_of, password_of
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from etcdpilot.etcd.auth import Auth
     from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 
 async def look_at_users(
-    wanted: ClusterSpec, auth: AuthSpec, connection: ClusterConnection, root: Path, cluster_id: str
+    wanted: ClusterSpec,
+    auth: AuthSpec,
+    connection: ClusterConnection,
+    state: StateFolder,
+    cluster_id: str,
 ) -> Known[AuthObservation] | Unknown:
-    """`root`: the state directory."""
     client = connection.client().auth
     try:
         async with asyncio.timeout(2 * DECIDING_SECONDS):
@@ -45,8 +48,8 @@ async def look_at_users(
     except TimeoutError:
         return Unknown("etcd did not answer in time")
     expected = (operator_user(wanted.encrypted), *auth.users)
-    recorded = read_logins(root)
-    passwords = {user.name: password_of(root, user) for user in expected}
+    recorded = state.read(LOGINS)
+    passwords = {user.name: password_of(state, user) for user in expected}
     return Known(
         AuthObservation(
             enabled,
@@ -58,11 +61,11 @@ async def look_at_users(
             logins_due=tuple(
                 name
                 for name, password in passwords.items()
-                if password is None or recorded.get(name) != digest_of(cluster_id, password)
+                if password is None or recorded.digests.get(name) != digest_of(cluster_id, password)
             ),
-            programs=programs_by_user(root),
-            checked=is_checked(root),
-            known=bool(recorded),
+            programs=tuple(recorded.programs.items()),
+            checked=not recorded.checks.get("due"),
+            known=bool(recorded.digests),
         )
     )
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
@@ -20,17 +20,6 @@ from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import Step
 from etcdpilot.planning.adopted import started_by_hand
 from etcdpilot.planning.data import began_otherwise
-
-
-def unfinished_destruction(wanted: ClusterSpec) -> Refusal:
-    return Refusal(
-        f"{wanted.name} is being destroyed.",
-        f"{mention('destroy')} was interrupted, or could not reach all hosts.",
-        Remedy(
-            "Finish it. It renames all data, and says at its end how to bring the cluster back:",
-            Command("destroy"),
-        ),
-    )
 
 
 def unreachable_refusals(
@@ -74,12 +63,8 @@ def unseen_warnings(inputs: PlanningInput) -> Iterator[str]:
 
 
 def ownership_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Hosts with another etcd, cluster or program that this cluster would disturb. Also refused
-    while this cluster is being destroyed."""
+    """Hosts with another etcd, cluster or program that this cluster would disturb."""
     wanted = inputs.wanted
-    if inputs.being_destroyed:
-        yield unfinished_destruction(wanted)
-        return
     in_the_way = [found for member in wanted.members for found in others_in_the_way(inputs, member)]
     if in_the_way:
         yield of_other_etcds(wanted, in_the_way)

@@ -7,6 +7,7 @@ data is not changed. Another plan, once they answer, is for the programs that us
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import takewhile
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
@@ -39,6 +40,8 @@ WITHOUT: OptOuts = {
 def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
     """`new_authority`: the old one has expired, or its key is lost."""
     recorded = inputs.recorded
+    if recorded.is_between_clusters:
+        return certificates_for_restore(inputs, new_authority=new_authority)
     ended = recorded.rotation is None and just_rotated(recorded, inputs.now)
     if ended and inputs.observed.membership.quorum.holds:
         return plan_of(inputs, updates_due(inputs), warnings=consumer_warnings(inputs))
@@ -58,6 +61,28 @@ def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
         *consumer_warnings(inputs),
     )
     return plan_of(inputs, steps, warnings=warnings, without=WITHOUT)
+
+
+def certificates_for_restore(inputs: PlanningInput, *, new_authority: bool) -> Plan:
+    """During a restore, a member may still have the data of the old cluster, so none is started.
+    The restore does that. A new CA is confirmed afterwards, because that needs running members."""
+    if standing := tuple(no_rescue_now(inputs, new_authority=new_authority)):
+        return plan_of(inputs, refusals=standing)
+    steps = takewhile(
+        lambda step: not isinstance(step, StartMembers) and not is_last_phase(step),
+        rescue_steps(inputs, new_authority=new_authority),
+    )
+    afterwards = Remedy(
+        "No member is started, because a restore is not finished. Continue it afterwards:",
+        Command("restore"),
+    )
+    if new_authority or is_under_way(inputs.recorded):
+        afterwards = Remedy(afterwards, "Then finish the rescue:", Command("pki rescue --new-ca"))
+    return plan_of(inputs, steps, warnings=(afterwards,), without=WITHOUT)
+
+
+def is_last_phase(step: Step) -> bool:
+    return isinstance(step, AdvanceCaRotation) and step.to is RotationPhase.DONE
 
 
 def needs_operator_first(inputs: PlanningInput) -> bool:

@@ -272,12 +272,6 @@ def no_rotation_now(inputs: PlanningInput) -> Refusal | None:
         return refusal
     if refusal := as_found_refusal(inputs):
         return refusal
-    if recorded.rotation and recorded.rotation.phase is RotationPhase.RESCUING:
-        return Refusal(
-            f"A rescue of {wanted.name} is not finished.",
-            f"It began at {recorded.rotation.began}.",
-            Remedy("Finish it first:", Command("pki rescue")),
-        )
     return None
 
 

@@ -19,7 +19,8 @@ from dataclasses import replace
 from typing import Any
 
 from etcdpilot.model.cluster import PLAIN_NAME
-from etcdpilot.model.last_run import LastRun, last_run_document, read_last_run
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.last_run import LastRun
 from etcdpilot.model.member_refs import plain_name, read_member
 from etcdpilot.model.observation import Marker
 
@@ -48,7 +49,7 @@ def marker_text(marker: Marker) -> str:
         "wal_identity": wal_identity(marker),
     }
     if marker.last_run is not None:
-        fields["last_run"] = last_run_document(marker.last_run)
+        fields["last_run"] = encode(marker.last_run, tagged=False)
     return json.dumps(fields, indent=2) + "\n"
 
 
@@ -69,7 +70,7 @@ def read_marker(text: str) -> Marker:
             ),
             token_hash=str(fields["token_hash"]),
             last_index=int(fields["last_index"]),
-            last_run=read_last_run(fields["last_run"]) if "last_run" in fields else None,
+            last_run=decode(LastRun, fields["last_run"]) if "last_run" in fields else None,
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise ValueError("it is not an etcdpilot.json that etcdpilot wrote") from error

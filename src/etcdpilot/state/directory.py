@@ -1,70 +1,37 @@
-"""The state directory of a cluster: `.etcdpilot/<name>/`, 0700, kept out of version control.
+"""The state of a cluster: `.etcdpilot/<name>/`, 0700, kept out of version control.
 
-It contains the keys of the authorities, the client certificate of etcdpilot, the cluster token, the
-journal and the lock. Only its owner can read these files.
+`StateFolder` reads the records that `records.py` declares. `LockedState` also writes them.
 """
 
 from __future__ import annotations
 
-import json
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import asdict
 from pathlib import Path
-from typing import Any
 
-from etcdpilot.files.permissions import (
-    make_directory,
-    make_private_directory,
-    others_can_make,
-    require_trusted,
-)
-from etcdpilot.files.writing import write_private
-from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.bootstrap import ResolvedBootstrap
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.last_run import LastRun, last_run_document, read_last_run
+from etcdpilot.model.operations import OpenOperation, OperationKind, operation_about
 from etcdpilot.model.rotation import Rotation
-from etcdpilot.state.rotation import (
-    FOLDER,
-    NEXT,
-    beside_place,
-    is_there,
-    read_rotation,
-    signing_place,
+from etcdpilot.state.declaring import Family, Note, PairRecords, Record, Stored, Value
+from etcdpilot.state.records import (
+    AUTHORITIES,
+    CLIENT_CA,
+    FORMER,
+    IDENTITY,
+    JOURNAL,
+    NEW_OPERATOR,
+    NEXT_AUTHORITIES,
+    OPERATIONS,
+    OPERATOR,
+    OPERATOR_CERTIFICATE,
+    OPERATOR_KEY,
+    Identity,
+    damaged,
 )
-
-IDENTITY = "identity.json"
-ISSUED = "issued.json"
-MACHINES = "machines.json"
-FORMER = "former.json"
-LEFT = "left-machines.json"
-ADDRESSES = "addresses.json"
-BOOTSTRAP = "bootstrap.json"
-LAST_RUNS = "last-runs.json"
-CONTROLLER = "controller.json"
-ISSUED_KEPT = 1000
-IGNORE = ".gitignore"
-WHAT = "The state directory"
-
-
-@dataclass(frozen=True, slots=True)
-class Identity:
-    """The token, and the IDs that etcd computes from it. Recorded before they are used."""
-
-    cluster: str
-    token: str
-    cluster_id: str
-    member_ids: tuple[tuple[str, str], ...]
-    formed: bool
-    tried: tuple[str, ...] = ()  # SHA-256 of the tokens of failed first starts
-
-    def name_of(self, member: str) -> str:
-        """The name of the member if `member` is its ID. Otherwise `member` itself."""
-        names = {plain_hex(number): name for name, number in self.member_ids}
-        return names.get(plain_hex(member), member)
+from etcdpilot.state.released_operations import released_operations
+from etcdpilot.state.store import RecordDirectory, RecordStore
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,71 +42,138 @@ class KeptPair:
     key: str
 
 
+@dataclass(frozen=True, slots=True)
+class AssumedContent:
+    """What a look has found out. It counts only while the store still has `before`."""
+
+    before: bytes | None
+    content: bytes | None
+
+
 class StateFolder:
-    """Created with the first write. Refused if other users could change it, because its
-    certificates decide who is trusted.
-    """
+    """`root` has the records, unless another `store` is given. It also has the files that only this
+    machine needs: backups, runs, and copies of snapshots."""
 
-    def __init__(self, root: Path) -> None:
-        require_trusted(root, WHAT, there=root.is_dir())
-        if others_can_make(root):
-            # Create it now. Otherwise, another user could, and we would trust the files in it.
-            make_private_directory(root, WHAT)
+    def __init__(self, root: Path, store: RecordStore | None = None) -> None:
         self.root = root
-        self._deferred: dict[str, bytes] | None = None
-        self._afterwards: list[Callable[[], None]] = []
-
-    def defer_records(self) -> None:
-        """From now on, keep records about the cluster in memory, until `write_deferred`.
-
-        A change that the user declines then leaves the state directory as it was.
-        """
-        self._deferred = {}
-
-    def write_deferred(self) -> None:
-        """Write what was kept in memory; later records are written at once again."""
-        deferred, self._deferred = self._deferred or {}, None
-        for name, content in deferred.items():
-            self._write_content(name, content)
-        while self._afterwards:
-            self._afterwards.pop(0)()
-
-    def when_written(self, write: Callable[[], None]) -> None:
-        """Call `write` when records are written: now, or once the user has agreed."""
-        if self._deferred is None:
-            write()
-        else:
-            self._afterwards.append(write)
-
-    def _write_record(self, name: str, value: object) -> None:
-        self._write_content(name, json.dumps(value, indent=1).encode())
-
-    def _write_content(self, name: str, content: bytes) -> None:
-        if self._deferred is not None:
-            self._deferred[name] = content
-            return
-        place = self.root / name
-        if place.is_file() and place.read_bytes() == content:
-            return
-        self.make()
-        write_private(place, content)
-
-    def _read_record(self, name: str) -> Any:
-        """FileNotFoundError when there is none, ValueError when it is damaged."""
-        if self._deferred is not None and name in self._deferred:
-            return json.loads(self._deferred[name])
-        return json.loads((self.root / name).read_bytes())
+        self.store = RecordDirectory(root) if store is None else store
+        self._assumed: dict[str, AssumedContent] = {}
 
     def __repr__(self) -> str:
-        return f"StateFolder({str(self.root)!r})"
+        return f"{type(self).__name__}({str(self.root)!r})"
+
+    def read(self, record: Stored[Value]) -> Value:
+        """SpecError if it is damaged, unless it is declared to count as missing then."""
+        try:
+            content = self.store.read(record.name)
+        except OSError as error:
+            if not isinstance(record, Note):
+                raise
+            instead: Value = record.instead(self.root, f"{error.strerror}.")
+            return instead
+        assumed = self._assumed.get(record.name)
+        if assumed is not None and assumed.before == content:
+            content = assumed.content
+        return record.value_of(content, self.root)
+
+    def names(self, family: Family) -> list[str]:
+        assumed = (name.rpartition("/") for name in self._assumed)
+        more = (name for folder, _, name in assumed if folder == family.folder)
+        return sorted(filter(family.has, {*self.store.names(family.folder), *more}))
+
+    def assume(self, record: Record[Value], value: Value) -> None:
+        """Use this value from now on, without writing it: `LockedState.keep_assumed` does that. So
+        a look, and a change that the user declines, leave the records as they were."""
+        before = self.store.read(record.name)
+        self._assumed[record.name] = AssumedContent(before, record.content_of(value))
+
+    @property
+    def has_assumed(self) -> bool:
+        return any(each.before != each.content for each in self._assumed.values())
+
+    def note(self, note: Note[Value], value: Value) -> None:
+        """Replace a note. This needs no lock."""
+        self.store.update(note.name, lambda _: note.content_of(value))
+
+    def amend(self, note: Note[Value], change: Callable[[Value], Value]) -> None:
+        """Change a note in one step, because others may change it at the same time."""
+        self.store.update(
+            note.name, lambda before: note.content_of(change(note.value_of(before, self.root)))
+        )
+
+    def identity(self) -> Identity | None:
+        return self.read(IDENTITY)
+
+    @property
+    def was_restored(self) -> bool:
+        """Whether the cluster had another identity before a restore or a recovery."""
+        return self.store.read(FORMER.name) is not None
+
+    def operator(self) -> KeptPair | None:
+        """The client certificate of etcdpilot."""
+        new = self.read(NEW_OPERATOR)
+        return KeptPair(*new) if new else self.pair(OPERATOR)
+
+    def operations(self) -> tuple[OpenOperation, ...]:
+        """The open ones, also those of earlier releases."""
+        own = self.read(OPERATIONS)
+        released = (each for _, each in released_operations(self.read))
+        return (*own, *(each for each in released if not operation_about(each.kind, own)))
+
+    def operation(self, subject: OperationKind) -> OpenOperation | None:
+        return operation_about(subject, self.operations())
+
+    @property
+    def is_being_destroyed(self) -> bool:
+        """False if the record is damaged. The commands that depend on it report that."""
+        with suppress(SpecError):
+            return self.operation(OperationKind.DESTROY) is not None
+        return False
+
+    def rotation(self) -> Rotation | None:
+        """An unfinished rotation of CAs."""
+        found = self.operation(OperationKind.ROTATION)
+        return found.rotation if found else None
+
+    def authorities(self) -> tuple[str, ...]:
+        files = (*self.names(AUTHORITIES), *self.names(NEXT_AUTHORITIES))
+        names = {name.removesuffix(".crt") for name in files if name.endswith(".crt")}
+        return tuple(sorted(name for name in names if self.has(self.signing_place(name))))
+
+    def authority(self, name: str) -> KeptPair | None:
+        return self.pair(self.signing_place(name))
+
+    def signing_place(self, name: str) -> PairRecords:
+        """Of the CA that signs now, which during a rotation depends on its phase."""
+        new, rotation = NEXT_AUTHORITIES.pair(name), self.rotation()
+        uses_new = rotation is not None and rotation.phase.signs_new and name in rotation.names
+        return new if uses_new and self.has(new) else AUTHORITIES.pair(name)
+
+    def has(self, place: PairRecords) -> bool:
+        return all(self.read(record) is not None for record in place)
+
+    def pair(self, place: PairRecords) -> KeptPair | None:
+        """None if certificate or key is missing."""
+        return KeptPair(*map(self.pem, place)) if self.has(place) else None
+
+    def pem(self, record: Record[bytes | None]) -> str:
+        """The text of a certificate or a key. Raises SpecError if it is damaged."""
+        path = self.root / record.name
+        try:
+            text = (self.read(record) or b"").decode().replace("\r\n", "\n")
+        except UnicodeDecodeError as error:
+            raise damaged(path, f"Byte {error.start} is not text.") from None
+        if not text.strip():
+            raise damaged(path, "It is empty.")
+        if text.count("-----BEGIN ") != text.count("-----END "):
+            raise damaged(path, "Its end is missing.")
+        return text
+
+    # Paths for other programs, and for messages.
 
     @property
     def journal(self) -> Path:
-        return self.root / "journal.jsonl"
-
-    @property
-    def lock(self) -> Path:
-        return self.root / "lock"
+        return self.root / JOURNAL.name
 
     @property
     def backups(self) -> Path:
@@ -148,247 +182,85 @@ class StateFolder:
 
     @property
     def operator_certificate(self) -> Path:
-        return self.root / "client.crt"
+        return self.root / OPERATOR_CERTIFICATE.name
 
     @property
     def operator_key(self) -> Path:
-        return self.root / "client.key"
-
-    @property
-    def _new_operator(self) -> Path:
-        return self.root / "client.new.json"
+        return self.root / OPERATOR_KEY.name
 
     @property
     def client_ca(self) -> Path:
-        """The authorities that clients must trust."""
-        return self.root / "ca.crt"
+        return self.root / CLIENT_CA.name
 
-    def remove_unused(self, made: Sequence[Path]) -> None:
-        """Remove the directories that were `made` for the lock, if nothing else is in them. The
-        lock must still be held."""
-        if made and {each.name for each in self.root.iterdir()} <= {self.lock.name, IGNORE}:
-            for name in (IGNORE, self.lock.name):
-                (self.root / name).unlink(missing_ok=True)
-            with suppress(OSError):  # another cluster has its state directory beside it
-                for each in made:
-                    each.rmdir()
 
-    def make(self) -> None:
-        """Create the directory. Raises SpecError if that is not possible."""
-        try:
-            make_private_directory(self.root, WHAT)
-            ignore = self.root / IGNORE
-            if not ignore.exists():
-                ignore.write_text("*\n")
-        except OSError as error:
-            raise SpecError(
-                f"The state directory {self.root} cannot be created.",
-                why=f"{error.strerror}: {error.filename}",
-                remedy="Choose a directory that you can write to, with --dir (for up) or --state.",
-            ) from error
+class LockedState(StateFolder):
+    """The state while its lock is held for `command`. Only `state.lock.locked` creates one."""
 
-    @property
-    def was_restored(self) -> bool:
-        """Whether the cluster had another identity before a restore or a recovery."""
-        return (self.root / FORMER).exists()
+    def __init__(self, state: StateFolder, command: str) -> None:
+        super().__init__(state.root, state.store)
+        self._assumed, self.command, self._is_held = state._assumed, command, True
 
-    def identity(self) -> Identity | None:
-        """The recorded identity, or None. Raises SpecError if the file is damaged."""
-        path = self.root / IDENTITY
-        try:
-            found = self._read_record(IDENTITY)
-            ids = tuple((str(name), str(value)) for name, value in found["member_ids"])
-            tried = tuple(str(each) for each in found.get("tried", ()))
-            return Identity(
-                found["cluster"],
-                found["token"],
-                found["cluster_id"],
-                ids,
-                bool(found["formed"]),
-                tried,
-            )
-        except FileNotFoundError:
-            return None
-        except (ValueError, KeyError, TypeError) as error:
-            raise damaged(
-                path, f"It does not contain the identity of a cluster: {error}."
-            ) from error
+    def release(self) -> None:
+        self._is_held = False
 
-    def write_identity(self, identity: Identity) -> None:
-        document = {
-            "cluster": identity.cluster,
-            "token": identity.token,
-            "cluster_id": identity.cluster_id,
-            "member_ids": [list(pair) for pair in identity.member_ids],
-            "formed": identity.formed,
-        }
-        if identity.tried:
-            document["tried"] = list(identity.tried)
-        self._write_record(IDENTITY, document)
+    def write(self, record: Record[Value], value: Value) -> None:
+        """The value that a missing record has deletes it."""
+        self._write(record.name, record.content_of(value))
 
-    def machines(self) -> list[dict[str, Any]]:
-        """The members of the cluster file that was applied last, as documents. Empty before the
-        first `apply`."""
-        return self._documents(MACHINES)
+    def _write(self, name: str, content: bytes | None) -> None:
+        assert self._is_held, f"{name} is written without the lock"
+        self._assumed.pop(name, None)
+        if content != self.store.read(name):
+            self.store.write(name, content)
 
-    def write_machines(self, machines: list[dict[str, Any]]) -> None:
-        self._write_record(MACHINES, machines)
+    def append(self, record: Record[bytes | None], line: bytes) -> None:
+        assert self._is_held, f"{record.name} is written without the lock"
+        self.store.append(record.name, line)
 
-    def left_machines(self) -> list[dict[str, Any]]:
-        """Of members that were removed while their hosts could not be reached, so that etcd is
-        still installed there."""
-        return self._documents(LEFT)
+    def keep_assumed(self) -> None:
+        """Write what was assumed, in the same order, unless another command was faster."""
+        assumed = dict(self._assumed)
+        self._assumed.clear()
+        if all(each.before == self.store.read(name) for name, each in assumed.items()):
+            for name, each in assumed.items():
+                self._write(name, each.content)
+            self.finish_operator()
 
-    def write_left_machines(self, machines: list[dict[str, Any]]) -> None:
-        if machines or self.left_machines():
-            self._write_record(LEFT, machines)
+    def open_operation(self, operation: OpenOperation) -> None:
+        """Record that it begins, or how far it is."""
+        self._replace_operation(operation.kind, operation)
 
-    def _documents(self, name: str) -> list[dict[str, Any]]:
-        try:
-            found = self._read_record(name)
-        except (FileNotFoundError, ValueError):
-            return []
-        return found if isinstance(found, list) else []
+    def close_operation(self, subject: OperationKind) -> None:
+        self._replace_operation(subject)
 
-    def last_runs(self) -> dict[str, LastRun]:
-        """The last run of each member, by name. Empty if nothing is recorded."""
-        try:
-            found = self._read_record(LAST_RUNS)
-            return {str(name): read_last_run(fields) for name, fields in found.items()}
-        except (FileNotFoundError, ValueError, KeyError, TypeError, AttributeError):
-            return {}
-
-    def write_last_runs(self, runs: Mapping[str, LastRun]) -> None:
-        documents = {name: last_run_document(run) for name, run in sorted(runs.items())}
-        self._write_record(LAST_RUNS, documents)
-
-    def authority(self, name: str) -> KeptPair | None:
-        """The authority that signs now, which during a rotation depends on its phase."""
-        return self.pair_at(signing_place(self.root, name))
-
-    def authority_beside(self, name: str) -> KeptPair | None:
-        """The second authority that is trusted during a rotation."""
-        place = beside_place(self.root, name)
-        return self.pair_at(place) if place else None
-
-    def authorities(self) -> tuple[str, ...]:
-        names = {
-            path.stem for folder in (FOLDER, NEXT) for path in (self.root / folder).glob("*.crt")
-        }
-        return tuple(sorted(name for name in names if is_there(signing_place(self.root, name))))
-
-    def rotation(self) -> Rotation | None:
-        """An unfinished rotation; SpecError if its file is damaged."""
-        return read_rotation(self.root)
-
-    def write_authority(self, name: str, pair: KeptPair) -> None:
-        """Writes the key first, because a certificate without its key would look complete."""
-        self.write_pair(self.root / "authorities" / name, pair)
-
-    def key_hashes(self) -> tuple[tuple[str, str], ...]:
-        """Fingerprints of issued leaves and the SHA-256 of their key files; the keys themselves are
-        not kept."""
-        try:
-            found = json.loads((self.root / ISSUED).read_text())
-            return tuple((str(fingerprint), str(digest)) for fingerprint, digest in found)
-        except (FileNotFoundError, ValueError, TypeError):
-            return ()
-
-    def note_keys(self, hashes: tuple[tuple[str, str], ...]) -> None:
-        """Recorded before the files are written to the host, to detect a pair that does not
-        match."""
-        together = (*self.key_hashes(), *hashes)[-ISSUED_KEPT:]
-        write_private(self.root / ISSUED, json.dumps(together).encode())
-
-    def addresses(self) -> dict[str, tuple[str, str]]:
-        """For members with an `interface:`, by name: the interface and its address, as read on the
-        host."""
-        try:
-            found = self._read_record(ADDRESSES)
-            return {
-                str(name): (str(interface), str(address))
-                for name, (interface, address) in found.items()
-            }
-        except (FileNotFoundError, ValueError, TypeError, AttributeError):
-            return {}
-
-    def write_addresses(self, addresses: Mapping[str, tuple[str, str]]) -> None:
-        self._write_record(ADDRESSES, dict(addresses))
-
-    def bootstrap(self) -> ResolvedBootstrap | None:
-        """The result of discovery or DNS for the first start, or None."""
-        try:
-            found = self._read_record(BOOTSTRAP)
-            peers = tuple((str(name), str(own), str(known)) for name, own, known in found["peers"])
-            return ResolvedBootstrap(
-                found["of"], found["url"], found["token"], peers, bool(found["listed"])
-            )
-        except (FileNotFoundError, ValueError, KeyError, TypeError):
-            return None
-
-    def write_bootstrap(self, resolved: ResolvedBootstrap) -> None:
-        self._write_record(BOOTSTRAP, asdict(resolved))
-
-    def operator(self) -> KeptPair | None:
-        pair = self.pair_at(self.root / "client")
-        return self.operator_to_write() or pair
+    def _replace_operation(self, kind: OperationKind, *new: OpenOperation) -> None:
+        """The files of earlier releases are deleted after their content was copied, and before an
+        operation is closed. So a crash neither loses one, nor brings one back."""
+        before = self.operations()
+        if released := [record for record, _ in released_operations(self.read)]:
+            self.write(OPERATIONS, before)
+            for record in released:
+                self.write(record, record.missing)
+        others = (each for each in before if each.kind.subject is not kind.subject)
+        self.write(OPERATIONS, (*others, *new))
 
     def write_operator(self, pair: KeptPair, client_ca: str) -> None:
         """Replace certificate and key together. If the process is killed in between, the new pair
-        is still in a separate file, which `operator` reads."""
-        self.make()
-        write_private(self.client_ca, client_ca.encode())
-        write_private(self._new_operator, json.dumps([pair.certificate, pair.key]).encode())
+        is still in a separate record, which `operator` reads."""
+        self.write(CLIENT_CA, client_ca.encode())
+        self.write(NEW_OPERATOR, (pair.certificate, pair.key))
         self.finish_operator()
 
     def finish_operator(self) -> None:
-        """Write both files of a new pair. Completes the change if an earlier run was killed. The
-        lock must be held."""
-        if pair := self.operator_to_write():
-            self.write_pair(self.root / "client", pair)
-            self._new_operator.unlink()
+        """Write both files of a new pair. Completes the change if an earlier run was killed."""
+        if new := NEW_OPERATOR.value_of(self.store.read(NEW_OPERATOR.name), self.root):
+            self.write_pair(OPERATOR, KeptPair(*new))
+            self.write(NEW_OPERATOR, None)
 
-    def operator_to_write(self) -> KeptPair | None:
-        try:
-            return KeptPair(*json.loads(self._new_operator.read_bytes()))
-        except FileNotFoundError:
-            return None
-
-    def pair_at(self, stem: Path) -> KeptPair | None:
-        """The pair STEM.crt and STEM.key, or None if one is missing."""
-        certificate, key = stem.with_name(stem.name + ".crt"), stem.with_name(stem.name + ".key")
-        if not (certificate.exists() and key.exists()):
-            return None
-        return KeptPair(text_of(certificate), text_of(key))
-
-    def write_pair(self, stem: Path, pair: KeptPair) -> None:
-        self.make()
-        make_directory(stem.parent)
-        write_private(stem.with_name(stem.name + ".key"), pair.key.encode())
-        write_private(stem.with_name(stem.name + ".crt"), pair.certificate.encode())
-
-
-def text_of(path: Path) -> str:
-    """The text of a certificate or a key. Raises SpecError if it is damaged."""
-    try:
-        text = path.read_text("utf-8")
-    except UnicodeDecodeError as error:
-        raise damaged(path, f"Byte {error.start} is not text.") from None
-    if not text.strip():
-        raise damaged(path, "It is empty.")
-    if text.count("-----BEGIN ") != text.count("-----END "):
-        raise damaged(path, "Its end is missing.")
-    return text
-
-
-def damaged(path: Path | str, why: str) -> SpecError:
-    """The error for a damaged file that can only be restored from a copy."""
-    return SpecError(
-        f"{path} is damaged.",
-        why=why,
-        remedy="Import it from a file that `etcdpilot state export` wrote. This does not change the cluster:\n"
-        "    etcdpilot state import FILE",
-    )
+    def write_pair(self, place: PairRecords, pair: KeptPair) -> None:
+        """The key first, because a certificate without its key would look complete."""
+        self.write(place.key, pair.key.encode())
+        self.write(place.certificate, pair.certificate.encode())
 
 
 def state_root(file_folder: Path, cluster: str) -> Path:

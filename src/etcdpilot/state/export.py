@@ -10,7 +10,7 @@ from __future__ import annotations
 import base64
 import json
 import os
-import re
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,23 +18,16 @@ from typing import TYPE_CHECKING
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.state.certificate_requests import KEPT as REQUESTS
-from etcdpilot.state.clients import CLIENTS
-from etcdpilot.state.directory import (
-    ADDRESSES,
-    BOOTSTRAP,
+from etcdpilot.state.declaring import Family, file_record
+from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.paused import note_paused, paused_programs
+from etcdpilot.state.records import (
     CONTROLLER,
+    EXPORTED,
     FORMER,
     IDENTITY,
-    ISSUED,
-    LAST_RUNS,
-    LEFT,
-    MACHINES,
-    StateFolder,
 )
-from etcdpilot.state.restores import REVISION, former_in, token_hash
-from etcdpilot.state.rotation import ROTATION
-from etcdpilot.state.users import LOGINS, PASSWORDS
+from etcdpilot.state.restores import token_hash
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -43,11 +36,6 @@ MAGIC = b"etcdpilot state 1\n"
 SALT, NONCE = 16, 12
 ROUNDS, BLOCKS = 1 << 17, 8
 LARGEST = 64 * 1024 * 1024
-# The only files that an import writes.
-KEPT = re.compile(
-    rf"{IDENTITY}|{ISSUED}|{ADDRESSES}|{BOOTSTRAP}|{LAST_RUNS}|{LEFT}|{MACHINES}|{CONTROLLER}|{FORMER}|{REVISION}|ca\.crt|client\.(crt|key)|journal\.jsonl"
-    rf"|authorities/(next/|retired/)?[\w.-]+\.(crt|key)|{ROTATION}|{CLIENTS}|{REQUESTS}|{LOGINS}|{PASSWORDS}/[^/]+"
-)
 
 
 def export_state(state: StateFolder, passphrase: str) -> bytes:
@@ -60,8 +48,8 @@ def export_state(state: StateFolder, passphrase: str) -> bytes:
 
 def payload_of(state: StateFolder) -> bytes:
     """Names and contents of the files, as JSON. Raises SpecError if there is no cluster."""
-    found = {name: path.read_bytes() for name, path in kept_files(state.root)}
-    if IDENTITY not in found:
+    found = exported_records(state)
+    if IDENTITY.name not in found:
         raise SpecError(
             f"{state.root} does not contain the state of a cluster.",
             why="No cluster was created from here yet, or its state is in another directory.",
@@ -72,13 +60,24 @@ def payload_of(state: StateFolder) -> bytes:
     ).encode()
 
 
-def kept_files(root: Path) -> list[tuple[str, Path]]:
-    names = (
-        (path.relative_to(root).as_posix(), path)
-        for path in sorted(root.rglob("*"))
-        if path.is_file()
+def exported_records(state: StateFolder) -> dict[str, bytes]:
+    """Their contents by name, also of damaged ones."""
+    names: list[str] = []
+    for each in EXPORTED:
+        if isinstance(each, Family):
+            names += [each[name].name for name in state.names(each)]
+        else:
+            names.append(each.name)
+    contents = {name: state.read(file_record(name)) for name in sorted(names)}
+    return {name: content for name, content in contents.items() if content is not None}
+
+
+def is_exported(name: str) -> bool:
+    folder, _, own = name.rpartition("/")
+    return any(
+        each.folder == folder and each.has(own) if isinstance(each, Family) else each.name == name
+        for each in EXPORTED
     )
-    return [(name, path) for name, path in names if KEPT.fullmatch(name)]
 
 
 def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
@@ -106,7 +105,7 @@ def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
 def files_of(payload: dict[str, str], where: str) -> dict[str, bytes]:
     """SpecError for files that do not belong in a state directory."""
     found = {name: base64.b64decode(text) for name, text in payload.items()}
-    if odd := [name for name in found if not KEPT.fullmatch(name)]:
+    if odd := [name for name in found if not is_exported(name)]:
         raise SpecError(
             f"{where} contains {odd[0]}, which does not belong in a state directory.",
             remedy="Use the version of etcdpilot that wrote it.",
@@ -123,48 +122,55 @@ def cipher(passphrase: str, head: bytes) -> AESGCM:
 
 
 def import_state(
-    state: StateFolder, cluster: str, found: dict[str, bytes], where: str
+    state: LockedState, cluster: str, found: dict[str, bytes], where: str
 ) -> Path | None:
     """Write the files, the identity last. Refused if the state of another cluster exists.
 
     Earlier files that differ, or that the copy does not have, are moved to another folder: they may
     be the only copy of a newer key. Returns this folder, or None.
     """
-    theirs = json.loads(found[IDENTITY])
-    if theirs["cluster"] != cluster:
+    theirs = IDENTITY.value_of(found.get(IDENTITY.name, b""), Path(where))
+    assert theirs is not None
+    if theirs.cluster != cluster:
         raise SpecError(
-            f"{where} is the state of the cluster {theirs['cluster']}, but the cluster file is for {cluster}.",
+            f"{where} is the state of the cluster {theirs.cluster}, but the cluster file is for {cluster}.",
             remedy="Pass the cluster file that belongs to it with -f FILE.",
         )
     try:
         own = state.identity()
     except SpecError:  # damaged, perhaps the reason for this import
         own = None
-    if own is not None and own.token != theirs["token"]:
+    if own is not None and own.token != theirs.token:
         # A restore gives a cluster a new token.
-        before = {each.token_hash for each in former_in(found.get(FORMER, b""))}
+        before = {each.token_hash for each in FORMER.value_of(found.get(FORMER.name), Path(where))}
         if token_hash(own.token) not in before and (own.formed or state.authorities()):
             raise Refused(
                 f"{state.root} contains the state of another cluster named {cluster}.",
                 why="Its keys would be lost.",
                 remedy="Rename that directory, then run the same command again.",
             )
-    state.make()
-    aside = set_aside(state.root, found)
-    for name in found:
-        make_directory((state.root / name).parent)
-    for name in sorted(found, key=lambda name: (name == IDENTITY, name.endswith(".crt"), name)):
-        write_private(state.root / name, found[name])
+    paused: tuple[str, ...] = ()
+    with suppress(SpecError):
+        paused = paused_programs(state)
+    aside = set_aside(state, found)
+    for name in sorted(
+        found, key=lambda name: (name == IDENTITY.name, name.endswith(".crt"), name)
+    ):
+        state.write(file_record(name), found[name])
+    for program in paused:  # the copy may be older than the pause
+        note_paused(state, program)
     return aside
 
 
-def set_aside(root: Path, found: dict[str, bytes]) -> Path | None:
-    """Move the files that an import would overwrite, or that do not belong to the imported ones."""
-    folders = (root / f"before-import-{number}" for number in count(1))
+def set_aside(state: LockedState, found: dict[str, bytes]) -> Path | None:
+    """Move the records that an import would overwrite, or that do not belong to the imported ones,
+    to a folder of this machine."""
+    folders = (state.root / f"before-import-{number}" for number in count(1))
     folder = next(each for each in folders if not each.exists())
-    for name, path in kept_files(root):
+    for name, content in exported_records(state).items():
         # Hosts refuse a machine that forgets its generation.
-        if name != CONTROLLER and found.get(name) != path.read_bytes():
+        if name != CONTROLLER.name and found.get(name) != content:
             make_directory((folder / name).parent)
-            path.rename(folder / name)
+            write_private(folder / name, content)
+            state.write(file_record(name), None)
     return folder if folder.exists() else None

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
-from pathlib import Path
+
+from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.records import JOURNAL
 
 UPKEEP = "upkeep"  # in `by`, for changes of the automatic maintenance
 
@@ -27,8 +28,8 @@ class JournalEntry:
 class Journal:
     """Only appended to. An incomplete line after a crash is ignored."""
 
-    def __init__(self, path: Path, run: str, by: str) -> None:
-        self.path, self.run, self.by = path, run, by
+    def __init__(self, state: LockedState, run: str, by: str) -> None:
+        self.state, self.run, self.by = state, run, by
 
     def write(self, event: str, step: str, now: datetime, why: str = "") -> None:
         entry = {
@@ -39,19 +40,12 @@ class Journal:
             "step": step,
         }
         line = json.dumps({**entry, "why": why} if why else entry) + "\n"
-        handle = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
-        try:
-            os.write(handle, line.encode())
-            os.fdatasync(handle) if hasattr(os, "fdatasync") else os.fsync(handle)
-        finally:
-            os.close(handle)
+        self.state.append(JOURNAL, line.encode())
 
 
-def entries(path: Path) -> Iterator[JournalEntry]:
+def entries(state: StateFolder) -> Iterator[JournalEntry]:
     """Everything in a journal, oldest first."""
-    if not path.exists():
-        return
-    for line in path.read_text(errors="replace").splitlines():
+    for line in (state.read(JOURNAL) or b"").decode(errors="replace").splitlines():
         try:
             yield JournalEntry(**json.loads(line))
         except (ValueError, TypeError):

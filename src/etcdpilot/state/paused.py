@@ -2,31 +2,28 @@
 
 from __future__ import annotations
 
-import json
-
-from etcdpilot.files.writing import write_json
-from etcdpilot.state.directory import StateFolder
-
-FILE = "paused.json"
+from etcdpilot.model.operations import OpenOperation, OperationKind
+from etcdpilot.state.directory import LockedState, StateFolder
 
 
 def paused_programs(state: StateFolder) -> tuple[str, ...]:
-    """Names of consumers. Empty if nothing is recorded."""
-    try:
-        return tuple(map(str, json.loads((state.root / FILE).read_bytes())))
-    except (FileNotFoundError, ValueError, TypeError):
-        return ()
+    pause = state.operation(OperationKind.PAUSE)
+    return pause.to_resume if pause else ()
 
 
-def note_paused(state: StateFolder, program: str) -> None:
+def note_paused(state: LockedState, program: str) -> None:
     """Written before the pause, so that an interrupted command is followed by a resumption."""
-    state.make()
-    write_json(state.root / FILE, sorted({*paused_programs(state), program}))
+    note_pause(state, {*paused_programs(state), program})
 
 
-def note_resumed(state: StateFolder, program: str) -> None:
-    rest = [each for each in paused_programs(state) if each != program]
-    if rest:
-        write_json(state.root / FILE, rest)
+def note_resumed(state: LockedState, program: str) -> None:
+    note_pause(state, set(paused_programs(state)) - {program})
+
+
+def note_pause(state: LockedState, programs: set[str]) -> None:
+    """Every change resumes it, also if the one that has paused it is not needed any more."""
+    if programs:
+        paused = tuple(sorted(programs))
+        state.open_operation(OpenOperation(OperationKind.PAUSE, ("apply",), to_resume=paused))
     else:
-        (state.root / FILE).unlink(missing_ok=True)
+        state.close_operation(OperationKind.PAUSE)

@@ -3,62 +3,49 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import shutil
 from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.permissions import make_directory
-from etcdpilot.files.writing import write_json
-from etcdpilot.model.codec import decode, encode
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.operations import OpenOperation, OperationKind
 from etcdpilot.model.restoring import Former, Restore
-from etcdpilot.state.directory import FORMER, Identity, StateFolder
+from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.records import FORMER, RESTORE, REVISION, HighestRevision, Identity
 
-RESTORE = "restore.json"
-REVISION = "revision.json"
 RECOVERY = "recovery"
 FETCHED = "restoring.db"  # a snapshot from a store, until its restore is complete
 
 
-def read_restore(state: StateFolder) -> Restore | None:
-    """The last restore, finished or not; SpecError when its record is damaged."""
-    path = state.root / RESTORE
-    try:
-        found: Restore = decode(Restore, json.loads(path.read_text()))
-    except FileNotFoundError:
-        return None
-    except (ValueError, KeyError, TypeError) as error:
-        raise SpecError(
-            f"{path} is damaged.",
-            why=f"It is not a valid record of a restore: {error}.",
-            remedy="Start the restore again with its snapshot:\n    etcdpilot restore FILE",
-        ) from error
-    return found
-
-
-def write_restore(state: StateFolder, restore: Restore) -> None:
-    state.make()
-    write_json(state.root / RESTORE, encode(restore))
-
-
 def unfinished(state: StateFolder) -> Restore | None:
-    """An unfinished restore, or None."""
-    found = read_restore(state)
-    return None if found is None or found.done else found
+    """An unfinished restore or recovery, or None."""
+    found = state.operation(OperationKind.RESTORE)
+    return found.restore if found else None
 
 
-def note_kept(state: StateFolder, member: str, path: str) -> None:
+def last_restore(state: StateFolder) -> Restore | None:
+    """Finished or not."""
+    return unfinished(state) or state.read(RESTORE)
+
+
+def note_restore(state: LockedState, restore: Restore) -> None:
+    if restore.done:
+        state.write(RESTORE, restore)
+        state.close_operation(OperationKind.RESTORE)
+    else:
+        state.open_operation(OpenOperation.of_restore(restore))
+
+
+def note_kept(state: LockedState, member: str, path: str) -> None:
     """Record where an unfinished restore has put the data from before. There may be no restore."""
     restore = unfinished(state)
     if restore is not None:
-        write_restore(state, replace(restore, kept=(*restore.kept, (member, path))))
+        note_restore(state, replace(restore, kept=(*restore.kept, (member, path))))
 
 
-def keep_fetched(state: StateFolder, fetched: Path) -> Path:
+def keep_fetched(state: LockedState, fetched: Path) -> Path:
     """Keep a downloaded snapshot until its restore is complete."""
-    state.make()
     kept = state.root / FETCHED
     temporary = kept.with_suffix(".new")
     temporary.unlink(missing_ok=True)
@@ -72,52 +59,27 @@ def keep_fetched(state: StateFolder, fetched: Path) -> Path:
     return kept.absolute()
 
 
-def delete_copies(state: StateFolder) -> None:
+def delete_copies(state: LockedState) -> None:
     """After a restore: the snapshot that was fetched for it, and the copies of survivors' data. The
     hosts keep the original data under a new name."""
     (state.root / FETCHED).unlink(missing_ok=True)
     shutil.rmtree(state.root / RECOVERY, ignore_errors=True)
 
 
-def read_former(state: StateFolder) -> tuple[Former, ...]:
-    """The identities of the cluster before restores, the oldest first."""
-    try:
-        return former_in((state.root / FORMER).read_bytes())
-    except FileNotFoundError:
-        return ()
-
-
-def former_in(data: bytes) -> tuple[Former, ...]:
-    """Empty if the data is damaged."""
-    try:
-        found: tuple[Former, ...] = decode(tuple[Former, ...], json.loads(data))
-    except (ValueError, KeyError, TypeError):
-        return ()
-    return found
-
-
-def note_former(state: StateFolder, identity: Identity, until: str) -> None:
+def note_former(state: LockedState, identity: Identity, until: str) -> None:
     """Recorded before the new identity replaces it. Can be repeated."""
-    before = read_former(state)
+    before = state.read(FORMER)
     if any(each.cluster_id == identity.cluster_id for each in before):
         return
     former = (*before, Former(identity.cluster_id, token_hash(identity.token), until))
-    write_json(state.root / FORMER, encode(former))
+    state.write(FORMER, former)
 
 
-def read_revision(state: StateFolder) -> int | None:
-    """The highest revision that the cluster had reached at its last restore, or has begun with.
-    None if it is not recorded, or damaged."""
-    try:
-        return int(json.loads((state.root / REVISION).read_bytes())["highest"])
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
-        return None
-
-
-def note_revision(state: StateFolder, restore: Restore) -> None:
+def note_revision(state: LockedState, restore: Restore) -> None:
     """Recorded before a restored member can answer a client."""
-    highest = max(read_revision(state) or 0, restore.source.seen, restore.first_revision)
-    write_json(state.root / REVISION, {"highest": highest})
+    before = state.read(REVISION)
+    highest = max(before.highest if before else 0, restore.source.seen, restore.first_revision)
+    state.write(REVISION, HighestRevision(highest))
 
 
 def has_switched(state: StateFolder, restore: Restore) -> bool:
@@ -147,16 +109,3 @@ def begun(state: StateFolder) -> Restore | None:
     if restore is None or restore.started or identity is None or identity.token != restore.token:
         return None
     return restore
-
-
-def require_none_begun(state: StateFolder) -> None:
-    """Raise Refused if a restore has stopped the old cluster, and the new one does not answer
-    yet."""
-    restore = begun(state)
-    if restore is None:
-        return
-    raise Refused(
-        f"The restore from {restore.source.name} is not finished.",
-        why="The old cluster was stopped, and the new one has not started yet.",
-        remedy=f"Continue it:\n    etcdpilot {restore.verb}",
-    )

@@ -25,7 +25,7 @@ from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.events import Done, Event, Failed, PlanBecameStale, Started, Waiting
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress, outline
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.directory import LockedState
 from etcdpilot.state.lock import user
 
 FOLDER = "runs"
@@ -39,7 +39,7 @@ class RunRecord:
     """Records one run. The file is created when the first plan begins. If it cannot be written, the
     change continues."""
 
-    def __init__(self, state: StateFolder, command: str, now: Callable[[], datetime]) -> None:
+    def __init__(self, state: LockedState, command: str, now: Callable[[], datetime]) -> None:
         self.state, self.command, self.now = state, command, now
         self._file: int | None = None
         self._path = Path()
@@ -109,7 +109,7 @@ class RunRecord:
 
 
 @contextmanager
-def recorded(state: StateFolder, command: str, now: Callable[[], datetime]) -> Iterator[RunRecord]:
+def recorded(state: LockedState, command: str, now: Callable[[], datetime]) -> Iterator[RunRecord]:
     record = RunRecord(state, command, now)
     error: BaseException | None = None
     try:

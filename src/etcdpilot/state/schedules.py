@@ -2,29 +2,18 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.files.writing import write_json
 from etcdpilot.model.advice import Command
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.status import MissingSchedule
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import SCHEDULES, NotedSchedules
 
-FILE = "schedules.json"
 UNITS = Path("/etc/systemd/system")
 BOOTED = Path("/run/systemd/system")  # sd_booted(3)
-
-
-@dataclass(frozen=True, slots=True)
-class NotedSchedules:
-    """Schedules that cannot be seen on this machine, so their installation is recorded."""
-
-    members: bool = False
-    cron_line: str = ""  # as it was printed; whether it is in a crontab is not known
-    cron_runs: bool = False  # it has started a run
 
 
 def timer_name(cluster: str) -> str:
@@ -41,44 +30,27 @@ def is_installed(unit: str) -> bool:
     return (UNITS / f"{unit}.timer").exists()
 
 
-def noted_schedules(state: StateFolder) -> NotedSchedules:
-    """Nothing if the record is missing or damaged. `backup schedule` writes it again."""
-    try:
-        noted = json.loads((state.root / FILE).read_text())
-        return NotedSchedules(
-            bool(noted.get("members")),
-            str(noted.get("cron_line", "")),
-            bool(noted.get("cron_runs")),
-        )
-    except (OSError, ValueError, AttributeError):
-        return NotedSchedules()
-
-
-def note_schedules(state: StateFolder, noted: NotedSchedules) -> None:
-    if noted != noted_schedules(state):
-        state.make()
-        write_json(state.root / FILE, asdict(noted))
-
-
 def note_members(state: StateFolder, *, scheduled: bool) -> None:
     """Record whether members take backups. They replace a line for cron that was never used."""
-    noted = noted_schedules(state)
-    line = "" if scheduled and not noted.cron_runs else noted.cron_line
-    note_schedules(state, replace(noted, members=scheduled, cron_line=line))
+
+    def changed(noted: NotedSchedules) -> NotedSchedules:
+        line = "" if scheduled and not noted.cron_runs else noted.cron_line
+        return replace(noted, members=scheduled, cron_line=line)
+
+    state.amend(SCHEDULES, changed)
 
 
 def note_cron_line(state: StateFolder, line: str) -> None:
     """Record the line that was printed for a crontab; empty: the schedule was removed."""
-    noted = noted_schedules(state)
-    if line != noted.cron_line:
-        note_schedules(state, replace(noted, cron_line=line, cron_runs=False))
+    state.amend(
+        SCHEDULES,
+        lambda noted: noted if line == noted.cron_line else NotedSchedules(noted.members, line),
+    )
 
 
 def note_scheduled_run(state: StateFolder) -> None:
     """Record that the line for cron is in use."""
-    noted = noted_schedules(state)
-    if noted.cron_line:
-        note_schedules(state, replace(noted, cron_runs=True))
+    state.amend(SCHEDULES, lambda noted: replace(noted, cron_runs=bool(noted.cron_line)))
 
 
 def apply_schedules_members(wanted: ClusterSpec) -> bool:
@@ -93,7 +65,7 @@ def apply_schedules_members(wanted: ClusterSpec) -> bool:
 def only_members_back_up(wanted: ClusterSpec, state: StateFolder) -> bool:
     """Whether members take the backups, and nothing on this machine does. Then they count only once
     `backup collect` has fetched them."""
-    noted = noted_schedules(state)
+    noted = state.read(SCHEDULES)
     if wanted.backup is None or noted.cron_line or has_timer(wanted):
         return False
     asked = wanted.backup.on_members.scheduled and not wanted.backup.scheduled
@@ -107,7 +79,7 @@ def has_timer(wanted: ClusterSpec) -> bool:
 def missing_schedules(wanted: ClusterSpec, state: StateFolder) -> Iterator[MissingSchedule]:
     if wanted.backup is None:
         return
-    noted = noted_schedules(state)
+    noted = state.read(SCHEDULES)
     on_members = noted.members or apply_schedules_members(wanted)
     if wanted.backup.scheduled and not on_members and not has_timer(wanted):
         cron = "" if BOOTED.exists() else "--cron"

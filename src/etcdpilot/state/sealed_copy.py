@@ -16,9 +16,9 @@ import re
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import SpecError
-from etcdpilot.state.controller import read_controller
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import BLOCKS, ROUNDS, files_of, payload_of
+from etcdpilot.state.records import CONTROLLER
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -70,7 +70,7 @@ def seal_state(state: StateFolder, public: str) -> bytes:
     """SpecError when there is nothing to copy."""
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PublicKey
 
-    head = MAGIC + str(read_controller(state).generation).encode() + b"\n"
+    head = MAGIC + str(state.read(CONTROLLER).generation).encode() + b"\n"
     key = X25519PublicKey.from_public_bytes(base64.b64decode(public)[:KEY])
     return head + suite().encrypt(payload_of(state), key, info=head)
 

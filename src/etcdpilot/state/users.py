@@ -7,41 +7,46 @@ with the ID of the cluster: a restored cluster has a new ID, and the passwords o
 from __future__ import annotations
 
 import hashlib
-import json
-from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 from urllib.parse import quote
 
-from etcdpilot.files.permissions import make_private_directory, require_private
-from etcdpilot.files.writing import write_json, write_private
+from etcdpilot.files.permissions import require_private, require_trusted
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.users import ROOT, AuthSpec, Login, UserSpec
+from etcdpilot.state.declaring import Record
+from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.records import LOGINS, PASSWORDS
 
-PASSWORDS = "passwords"
-LOGINS = "logins.json"
 NO_PASSWORD = ""
 
 
-def password_path(root: Path, user: UserSpec) -> Path:
+def password_record(user: str) -> Record[bytes | None]:
     """Names of users may contain a slash. On macOS, `Root` and `root` are the same file, so names
     with capital letters end with their digest."""
-    if user.password_file:
-        return Path(user.password_file)
-    own = quote(user.name, safe=" ,+@:").replace(".", "%2E")
+    own = quote(user, safe=" ,+@:").replace(".", "%2E")
     if own != own.lower():
-        own = f"{own}-{hashlib.sha256(user.name.encode()).hexdigest()[:8]}"
-    return root / PASSWORDS / own
+        own = f"{own}-{hashlib.sha256(user.encode()).hexdigest()[:8]}"
+    return PASSWORDS[own]
 
 
-def password_of(root: Path, user: UserSpec) -> str | None:
+def password_path(root: Path, user: UserSpec) -> Path:
+    return Path(user.password_file or root / password_record(user.name).name)
+
+
+def password_of(state: StateFolder, user: UserSpec) -> str | None:
     """None if there is no file yet. SpecError if it cannot be read or is empty."""
     if user.login is Login.CERTIFICATE and user.name != ROOT:
         return NO_PASSWORD
-    path = password_path(root, user)
+    path = password_path(state.root, user)
     try:
-        require_private(path, f"the password of {user.name}")
-        found = path.read_text().rstrip("\r\n")
+        with suppress(FileNotFoundError):
+            require_private(path, f"the password of {user.name}")
+        text = path.read_bytes() if user.password_file else state.read(password_record(user.name))
+        if text is None:
+            return None
+        found = text.decode().rstrip("\r\n")
     except FileNotFoundError:
         return None
     except (OSError, UnicodeDecodeError) as error:
@@ -53,80 +58,45 @@ def password_of(root: Path, user: UserSpec) -> str | None:
     return found
 
 
-def require_password_files(root: Path, auth: AuthSpec) -> None:
+def require_password_files(state: StateFolder, auth: AuthSpec) -> None:
     """SpecError if a file that the cluster file names is missing."""
     for user in auth.users:
-        if user.password_file and password_of(root, user) is None:
+        if user.password_file and password_of(state, user) is None:
             raise SpecError(
                 f"The password of {user.name} is missing.",
                 remedy=f"Write it into {user.password_file}, in one line.",
             )
 
 
-def provide_password(root: Path, user: UserSpec) -> str:
+def provide_password(state: LockedState, user: UserSpec) -> str:
     """Its password, which is created if etcdpilot keeps it and there is none."""
-    found = password_of(root, user)
+    found = password_of(state, user)
     if found is not None:
         return found
     import secrets  # `status` does not need it
 
-    path = password_path(root, user)
-    make_private_directory(path.parent, "The directory of passwords")
+    require_trusted(password_path(state.root, user).parent, "The directory of passwords")
     created = secrets.token_urlsafe(24)
-    write_private(path, f"{created}\n".encode())
+    state.write(password_record(user.name), f"{created}\n".encode())
     return created
 
 
-def root_password(root: Path) -> str:
+def root_password(state: StateFolder) -> str:
     """Empty before etcdpilot has enabled authentication."""
-    try:
-        return (root / PASSWORDS / ROOT).read_text().strip()
-    except FileNotFoundError:
-        return ""
+    return (state.read(password_record(ROOT)) or b"").decode().strip()
 
 
 def digest_of(cluster_id: str, password: str) -> str:
     return hashlib.sha256(f"{cluster_id}\n{password}".encode()).hexdigest()
 
 
-def read_logins(root: Path) -> dict[str, str]:
-    """Digests by user. Empty if nothing is recorded."""
-    return {str(user): str(digest) for user, digest in read(root).get("digests", {}).items()}
-
-
-def programs_by_user(root: Path) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """The programs that used each user after the last complete change."""
-    found = read(root).get("programs", {})
-    return tuple((str(user), tuple(map(str, titles))) for user, titles in found.items())
-
-
-def note_login(root: Path, user: str, digest: str) -> None:
+def note_login(state: LockedState, user: str, digest: str) -> None:
     """An empty digest removes the record."""
-    digests = {**read_logins(root), user: digest}
-    write(root, digests={name: each for name, each in digests.items() if each})
+    logins = state.read(LOGINS)
+    digests = {name: each for name, each in (logins.digests | {user: digest}).items() if each}
+    state.write(LOGINS, replace(logins, digests=digests))
 
 
-def note_programs(root: Path, programs: Mapping[str, tuple[str, ...]]) -> None:
-    if dict(programs_by_user(root)) != programs:
-        write(root, programs=programs)
-
-
-def note_checked(root: Path, *, checked: bool) -> None:
+def note_checked(state: LockedState, *, checked: bool) -> None:
     """Whether the access of all programs was checked after authentication was enabled."""
-    write(root, checks={"due": not checked})
-
-
-def is_checked(root: Path) -> bool:
-    return not read(root).get("checks", {}).get("due", False)
-
-
-def read(root: Path) -> dict[str, Any]:
-    try:
-        found = json.loads((root / LOGINS).read_text())
-    except (FileNotFoundError, ValueError):
-        return {}
-    return found if isinstance(found, dict) else {}
-
-
-def write(root: Path, **changes: Mapping[str, object]) -> None:
-    write_json(root / LOGINS, read(root) | changes)
+    state.write(LOGINS, replace(state.read(LOGINS), checks={"due": not checked}))

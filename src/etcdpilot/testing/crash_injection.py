@@ -23,6 +23,7 @@ import threading
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal, entries
 
 MOMENT = re.compile(r"(stop:)?(before|after):(\d+)(?:\+([\d.]+))?")
@@ -39,7 +40,12 @@ def later(moment: str, lines: int) -> str:
 def last_begun(journal: Path) -> str:
     """The step that was in progress when the command was killed. Empty if none had begun."""
     return next(
-        (entry.step for entry in reversed(list(entries(journal))) if entry.event == "started"), ""
+        (
+            entry.step
+            for entry in reversed(list(entries(StateFolder(journal.parent))))
+            if entry.event == "started"
+        ),
+        "",
     )
 
 

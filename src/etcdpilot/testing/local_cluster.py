@@ -243,8 +243,8 @@ class LocalCluster:
         from etcdpilot.workflows.locking import at_work
 
         async with (
-            opening.open_cluster(self.wanted, self.directory) as context,
-            at_work(context, "test"),
+            opening.open_cluster(self.wanted, self.directory) as opened,
+            at_work(opened, "test") as context,
         ):
             agreed = await operations.plan(context)
             if agreed.refusals:

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
-from etcdpilot.applying.certificates import write_operator
+from etcdpilot.applying.certificates import new_operator
 from etcdpilot.applying.signing import read as read_signer_file
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.files.pem_files import clean_pem
@@ -21,14 +21,25 @@ from etcdpilot.model.last_run import LastRun
 from etcdpilot.observing.recorded_state import operator
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.running import running_options
-from etcdpilot.state.directory import Identity, KeptPair, StateFolder
+from etcdpilot.state.directory import KeptPair, StateFolder
+from etcdpilot.state.records import (
+    AUTHORITIES,
+    CLIENT_CA,
+    IDENTITY,
+    LAST_RUNS,
+    MACHINES,
+    NEW_OPERATOR,
+    Identity,
+)
+from etcdpilot.workflows.machines import document_of
 
 LARGEST = 1 << 20
 ABOUT_TO_EXPIRE = timedelta(days=1)
 
 
 async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
-    """Fill the state directory of an adopted cluster from its hosts, before the first command."""
+    """Fill the state directory of an adopted cluster from its hosts. The records are only assumed,
+    the identity last: without it, they are fetched again."""
     assert wanted.adopted is not None
     if wanted.tls.issuer.borrows_operator:
         await copy_certificate(wanted, state, hosts)
@@ -42,35 +53,45 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
                 why=f"Its members trust the authority in {options['trusted-ca-file']}.",
                 remedy="Correct adopted.ca-key in the cluster file.",
             )
-        state.write_authority(client_authority(wanted), own)
-        write_operator(wanted, state, datetime.now().astimezone())
-    state.write_identity(
-        Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, (), formed=True)
-    )
+        place = AUTHORITIES.pair(client_authority(wanted))
+        state.assume(place.key, own.key.encode())
+        state.assume(place.certificate, own.certificate.encode())
+        assume_operator(state, *new_operator(wanted, state, datetime.now().astimezone()))
     if wanted.version is not None:  # of the running members, which `adopt` has found
         runs = {each.name: LastRun(wanted.version, each.paths.data) for each in wanted.members}
-        state.write_last_runs(runs)
+        state.assume(LAST_RUNS, dict(sorted(runs.items())))
+    state.assume(MACHINES, tuple(map(document_of, wanted.members)))
+    state.assume(IDENTITY, Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, (), True))
+
+
+def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:
+    state.assume(CLIENT_CA, client_ca.encode())
+    state.assume(NEW_OPERATOR, (pair.certificate, pair.key))
 
 
 async def copy_certificate(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
     """If somebody else issues the certificates, etcdpilot connects with that of a member."""
     trust = await trust_of(*await any_running(wanted, hosts))
     pair = KeptPair(trust.certificate.decode(), trust.key.decode())
-    state.write_operator(pair, trust.ca.decode())
+    assume_operator(state, pair, trust.ca.decode())
 
 
 async def renew_copy(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
-    """Copy the member's certificate again if the present copy has expired or is about to, or if an
-    earlier release has copied a key with it."""
+    if needs_new_copy(state):
+        with suppress(HostFailed, ClusterFailed):  # no host answers, or no member runs
+            await copy_certificate(wanted, state, hosts)
+
+
+def needs_new_copy(state: StateFolder) -> bool:
+    """Whether the copy of a member's certificate has expired or is about to, or an earlier release
+    has copied a key with it."""
     own, pair = operator(state), state.operator()
-    if (
+    return (
         own is None
         or pair is None
         or own.not_after - datetime.now(UTC) < ABOUT_TO_EXPIRE
         or mentions_key(pair.certificate.encode())
-    ):
-        with suppress(HostFailed, ClusterFailed):  # no host answers, or no member runs
-            await copy_certificate(wanted, state, hosts)
+    )
 
 
 async def any_running(

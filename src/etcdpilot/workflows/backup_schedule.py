@@ -13,6 +13,7 @@ from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.plans import Plan
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
+from etcdpilot.state.records import FORMER
 from etcdpilot.workflows import opening
 from etcdpilot.workflows.opening import ClusterContext
 
@@ -104,13 +105,12 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
         why_overdue,
     )
     from etcdpilot.backups.saving import Saved
-    from etcdpilot.state.restores import read_former
     from etcdpilot.workflows.backups import with_warnings
     from etcdpilot.workflows.take_over import keep_state_copy
 
     wanted = on_members(context.wanted)
     kept = (await backups(store, context.wanted.name)).backups
-    identity, former = context.state.identity(), read_former(context.state)
+    identity, former = context.state.identity(), context.state.read(FORMER)
     present = int(identity.cluster_id, 16) if identity is not None and identity.formed else None
     for member in context.wanted.members:
         try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -60,6 +61,8 @@ async def save(
     The cluster file's `keep` applies only to `scheduled` ones."""
     from etcdpilot.backups.saving import save_to_file, save_to_store
     from etcdpilot.backups.source import choose_source
+    from etcdpilot.model.errors import Busy
+    from etcdpilot.workflows.opening import keep_assumed
     from etcdpilot.workflows.take_over import keep_state_copy
 
     cluster, connection = context.wanted.name, context.connection
@@ -70,6 +73,8 @@ async def save(
     saved = await save_to_store(
         connection, source, cluster, place, context.clock, scheduled=scheduled
     )
+    with suppress(Busy):  # the first records of an adopted cluster belong in the copy
+        keep_assumed(context, "backup save")
     note = await keep_state_copy(context.wanted, context.state.root, place, saved.manifest)
     saved = await with_warnings(saved, context)
     return replace(saved, notes=(*saved.notes, note)) if note else saved

@@ -19,10 +19,11 @@ from etcdpilot.observing.recorded_state import remember
 from etcdpilot.planning.rotation import clients_of_old_authority, rotation_plan
 from etcdpilot.state.clients import issued_clients, note_announced
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import RETIRED_AUTHORITIES
 from etcdpilot.workflows import opening
 from etcdpilot.workflows.certificates import RESTART, with_new_certificates
 from etcdpilot.workflows.execute import Change, Goal, Outcome
-from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.opening import ClusterContext, LockedContext
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +72,10 @@ class CaRotation:
         async def plan(context: ClusterContext) -> Plan:
             return await self.plan_up_to(context, self.phases[number])
 
-        async def then(context: ClusterContext, outcome: Outcome) -> Change | None:
+        async def then(context: LockedContext, outcome: Outcome) -> Change | None:
             if number + 1 < len(self.phases):
                 return self.stage(number + 1) if self.goes_on(context, outcome) else None
-            note_announced(context.state.root)
+            note_announced(context.state)
             self.tell(progress_of(context.wanted, context.state, context.clock.now()), asks=False)
             return None
 
@@ -86,27 +87,26 @@ class CaRotation:
         # The record is written first. After an interruption, the old certificate may be left.
         clients = tuple(
             replace(client, authority_key_id=facts.authority_key_id or "")
-            for client, facts in clients_here(context.state.root)
+            for client, facts in clients_here(context.state)
         )
         return rotation_plan(
             inputs, phase, clients, again=self.again, allow_client_lockout=self.allow_client_lockout
         )
 
-    def goes_on(self, context: ClusterContext, outcome: Outcome) -> bool:
+    def goes_on(self, context: LockedContext, outcome: Outcome) -> bool:
         """Between two stages. Raises Refused once after certificates of clients were renewed
         without a question: the last phase makes members reject the old ones."""
-        root = context.state.root
         progress = progress_of(context.wanted, context.state, context.clock.now())
         is_blocked = bool(progress.behind) and not self.allow_client_lockout
         if self.asks:
             if outcome.steps:
                 self.tell(progress, asks=not is_blocked)
-                note_announced(root)
+                note_announced(context.state)
             return not (outcome.steps and is_blocked)
         is_next = progress.phase is RotationPhase.ISSUING and not is_blocked
-        renewed = tuple(each for each in issued_clients(root) if not each.announced)
+        renewed = tuple(each for each in issued_clients(context.state) if not each.announced)
         if is_next and renewed and not self.allow_client_lockout:
-            note_announced(root)
+            note_announced(context.state)
             raise clients_not_ready(renewed)
         return True
 
@@ -121,12 +121,13 @@ def phase_of(root: Path) -> RotationPhase | None:
 
 
 def progress_of(wanted: ClusterSpec, state: StateFolder, now: datetime) -> RotationProgress:
-    identity, phase = state.identity(), phase_of(state.root)
+    identity, rotation = state.identity(), state.rotation()
+    phase = rotation.phase if rotation else None
     behind: tuple[IssuedClient, ...] = ()
     if identity is not None and phase is RotationPhase.ISSUING:
         recorded = remember(state, identity)
         behind = clients_of_old_authority(wanted, recorded, recorded.clients, now)
-    retired = state.root / "authorities" / "retired"
+    retired = state.root / RETIRED_AUTHORITIES.folder
     return RotationProgress(phase, state.client_ca, retired, trust_of_clients(state), behind)
 
 
@@ -139,7 +140,7 @@ def trust_of_clients(state: StateFolder) -> tuple[ClientTrust, ...]:
             client, path, client not in outdated, bool(other_authorities(path, state))
         )
 
-    return tuple(map(trust, issued_clients(state.root)))
+    return tuple(map(trust, issued_clients(state)))
 
 
 def clients_not_ready(clients: tuple[IssuedClient, ...]) -> Refused:

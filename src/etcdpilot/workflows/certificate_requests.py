@@ -16,6 +16,7 @@ from etcdpilot.model.given import GivenFiles
 from etcdpilot.observing.given_certificates import PairUse, authority_findings, look_at_pair, uses
 from etcdpilot.rendering.certificate_files import wanted_requests
 from etcdpilot.state.certificate_requests import RequestFolder
+from etcdpilot.state.directory import LockedState
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -45,7 +46,7 @@ def require_requested(wanted: ClusterSpec) -> GivenFiles:
 
 
 def make_requests(
-    wanted: ClusterSpec, root: Path, owners: tuple[str, ...]
+    wanted: ClusterSpec, state: LockedState, owners: tuple[str, ...]
 ) -> tuple[SigningRequest, ...]:
     """All open requests. Creates those that are missing, or that do not match the cluster file.
 
@@ -56,7 +57,7 @@ def make_requests(
     if unknown := sorted(set(owners) - {owner for owner, _, _ in all_of_them}):
         known = ", ".join(dict.fromkeys(owner for owner, _, _ in all_of_them))
         raise SpecError(f"{', '.join(unknown)} is not a member.", remedy=f"Use one of {known}.")
-    folder = RequestFolder(root)
+    folder = RequestFolder(state)
     chosen = (each for each in all_of_them if not owners or each[0] in owners)
     return tuple(
         made for _, name, spec in chosen if (made := make(name, spec, folder, asked=bool(owners)))
@@ -134,7 +135,7 @@ Files = list[tuple[str, bytes]]
 
 def import_certificates(
     wanted: ClusterSpec,
-    root: Path,
+    state: LockedState,
     files: Files,
     client_ca: bytes | None,
     peer_ca: bytes | None,
@@ -144,7 +145,7 @@ def import_certificates(
 
     `files` contain signed certificates and intermediates, in any order.
     """
-    given, folder = require_requested(wanted), RequestFolder(root)
+    given, folder = require_requested(wanted), RequestFolder(state)
     trusted = {"client_ca": client_ca, "peer_ca": peer_ca or client_ca}
     authorities = {
         role: text or folder.authority(role.replace("_", "-")) for role, text in trusted.items()
@@ -158,7 +159,7 @@ def import_certificates(
     for each in found:
         for path, text in handed_in(each, pairs, authorities, between):
             texts[path] = text
-    warnings = judged(given, pairs, texts, root, now)
+    warnings = judged(given, pairs, texts, state.root, now)
     for each in found:
         folder.write_pair(each.name, texts[f"imported/{each.name}.crt"] or b"", each.key)
     taken = tuple(role.replace("_", "-") for role, text in trusted.items() if text)

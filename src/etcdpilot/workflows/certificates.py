@@ -8,6 +8,9 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.certificate_steps import IssueOperatorCertificate
 from etcdpilot.observing.recorded_state import remember, remember_identity
+from etcdpilot.state.records import IDENTITY, MACHINES
+from etcdpilot.state.restores import begun
+from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows import opening
 from etcdpilot.workflows.opening import ClusterContext
 
@@ -48,7 +51,7 @@ async def renew(context: ClusterContext) -> Plan:
     from etcdpilot.applying.clients import clients_here
     from etcdpilot.planning.rotation import renewal_plan
 
-    clients = tuple(client for client, _ in clients_here(context.state.root))
+    clients = tuple(client for client, _ in clients_here(context.state))
     return renewal_plan(await opening.look_at_whole_cluster(context), clients)
 
 
@@ -59,7 +62,7 @@ async def renew_due(context: ClusterContext) -> Plan:
     from etcdpilot.planning.rotation import due_renewals_plan
 
     now = context.clock.now()
-    here = clients_here(context.state.root)
+    here = clients_here(context.state)
     clients = tuple(client for client, facts in here if is_running_out(facts, now))
     return due_renewals_plan(await opening.look_at_whole_cluster(context), clients)
 
@@ -102,24 +105,23 @@ def is_lost(context: ClusterContext) -> bool:
 
 
 async def recover_identity(context: ClusterContext) -> None:
-    """If the state directory is lost, read the identity of the cluster from its hosts."""
-    if not is_lost(context):
+    """If the state directory is lost, read the identity of the cluster from its hosts. Not during
+    a restore: they may still have that of the old cluster."""
+    if not is_lost(context) or begun(context.state):
         return
     from etcdpilot.observing.lost_state import identity_of_hosts
 
     inputs = await opening.look(context, remember_identity(context.identity))
     if found := identity_of_hosts(context.wanted, inputs.observed):
-        context.state.write_identity(found)
+        context.state.assume(IDENTITY, found)
 
 
 def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:
     """Whether the cluster is about to change from http to https. Its clients need certificates
     before the first member changes."""
-    from etcdpilot.state.rotation import FOLDER as AUTHORITIES
-
-    urls = [url for each in state.machines() for url in each["advertise_peer_urls"]]
+    urls = [url for each in state.read(MACHINES) for url in each["advertise_peer_urls"]]
     has_run = bool(urls) and all(url.startswith("http://") for url in urls)
-    has_authorities = any((state.root / AUTHORITIES).rglob("*.crt"))  # perhaps without their keys
+    has_authorities = bool(all_authorities(state))  # perhaps without their keys
     return has_run and not has_authorities and wanted.issues_certificates
 
 
@@ -133,12 +135,13 @@ def issue_client(
     from etcdpilot.state.journal import Journal
     from etcdpilot.state.lock import locked, user
 
-    with locked(state, "pki client", clock.now()):
+    opening.fetch_credentials(wanted, state.root, "pki client")
+    with locked(state, "pki client", clock.now()) as held:
         if has_run_without_tls(wanted, state):
-            make_missing(authority_names(wanted), wanted, state, clock.now())
-        issued = clients.issue_client(wanted, state, options, clock.now())
+            make_missing(authority_names(wanted), wanted, held, clock.now())
+        issued = clients.issue_client(wanted, held, options, clock.now())
         words = f"issue a client certificate {options.name} for {issued.common_name}, {issued.fingerprint}"
-        Journal(state.journal, run="client", by=user()).write("done", words, clock.now())
+        Journal(held, run="client", by=user()).write("done", words, clock.now())
     return issued
 
 

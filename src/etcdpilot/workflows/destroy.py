@@ -18,6 +18,7 @@ from typing import Any
 from etcdpilot.files.reading import read_text
 from etcdpilot.libs.yaml_text import read_document
 from etcdpilot.model.errors import Busy, HostFailed
+from etcdpilot.model.operations import OpenOperation, OperationKind
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.releases import NEWEST
 from etcdpilot.model.sentences import listed
@@ -26,20 +27,16 @@ from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.destroying import destroy_plan
 from etcdpilot.rendering.schedule import on_members
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.kept_data import (
-    KeptData,
-    forget_destruction,
-    note_destruction,
-    read_kept_data,
-)
 from etcdpilot.state.lock import locked
-from etcdpilot.state.maintenance import only_run
-from etcdpilot.state.restores import read_former
+from etcdpilot.state.records import FORMER, KEPT_DATA, KeptData
+from etcdpilot.state.store import RecordDirectory
+from etcdpilot.state.upkeep import only_run
 from etcdpilot.workflows import opening
 from etcdpilot.workflows.execute import Agreement, Change, Dialog, Goal, execute
 from etcdpilot.workflows.machines import left_machines
-from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.opening import ClusterContext, LockedContext
 from etcdpilot.workflows.recovering import require_known
+from etcdpilot.workflows.unfinished import forget_destruction
 
 ARCHIVE = "destroyed"  # next to the state directories of other clusters
 
@@ -79,7 +76,7 @@ class Destruction:
         context.wanted = context.hosts.wanted = replace(context.wanted, former=former)
         require_known(context.wanted, tuple(self.gone))
         # A machine that missed a restore still has the identity from before it.
-        recorded = replace(remember_identity(context.identity), former=read_former(context.state))
+        recorded = replace(remember_identity(context.identity), former=context.state.read(FORMER))
         inputs = await opening.look(context, recorded)
         gone = self.gone | self.left.keys()
         self.not_reached = tuple(name for name in inputs.observed.unreachable if name not in gone)
@@ -94,6 +91,12 @@ class Destruction:
                 self.not_reached, self.only_host
             )  # before a question that would come too early
         return found
+
+    def begin(self, context: LockedContext) -> None:
+        """A local cluster is one directory, so it can still be started after an interruption."""
+        if context.state.identity() is not None and not is_contained(context):
+            gone = (word for name in sorted(self.gone) for word in ("--gone", name))
+            context.state.open_operation(OpenOperation(OperationKind.DESTROY, ("destroy", *gone)))
 
 
 async def destroy(
@@ -111,13 +114,13 @@ async def destroy(
         "destroy",
         plan=destruction.plan,
         lost=gone,
-        record=begin,
+        record=destruction.begin,
         goal=Goal.STOP,
         agreement=Agreement.GOAL_AND_SEQUEL if known else Agreement.GOAL,
     )
     outcome = await execute(path, root, change, dialog)
     require_all_reached(destruction.not_reached, only_host)
-    kept = read_kept_data(root)
+    kept = StateFolder(root).read(KEPT_DATA) if root.exists() else ()
     name, place = outcome.wanted.name, None
     if not existed and not StateFolder(root).authorities():  # only the records of this run
         shutil.rmtree(root, ignore_errors=True)
@@ -125,7 +128,6 @@ async def destroy(
         return None
     if existed:
         place = archive(root, name, SystemClock().now())
-        forget_destruction(place)
     contained, still_installed = destruction.contained, destruction.still_installed
     snapshots = "" if contained else on_members(outcome.wanted).directory
     return Destroyed(name, known, root, place, contained, kept, still_installed, snapshots)
@@ -159,12 +161,6 @@ def host_settings(path: Path | None) -> dict[str, Any]:
     if "identity" in ssh:
         ssh["identity"] = str(path.absolute().parent / Path(ssh["identity"]).expanduser())
     return settings
-
-
-def begin(context: ClusterContext) -> None:
-    """A local cluster is one directory, so it can still be started after an interruption."""
-    if context.state.identity() is not None and not is_contained(context):
-        note_destruction(context.state)
 
 
 def is_contained(context: ClusterContext) -> bool:
@@ -202,6 +198,8 @@ def archive(root: Path, cluster: str, now: datetime) -> Path:
                 why="Everything else is done.",
                 remedy="Wait until it has finished, then run this again:\n    etcdpilot destroy",
             )
-        StateFolder(place.parent).make()
+        RecordDirectory(place.parent).make()
         root.rename(place)
+    with locked(StateFolder(place), "destroy", now) as archived:
+        forget_destruction(archived)
     return place

@@ -21,6 +21,7 @@ from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.evidence import DesiredState, HostEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.operations import OperationKind
 from etcdpilot.model.returned import ReturnedMember
 from etcdpilot.observing.consumers import FILES, consumers_in, files_here, is_here, probes_in
 from etcdpilot.observing.evidence import look_at_members
@@ -229,21 +230,27 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot import planning
     from etcdpilot.planning.building import hardware_shortcomings
     from etcdpilot.planning.data import lost_data
+    from etcdpilot.planning.open_operations import operation_refusals
     from etcdpilot.state.journal import entries
     from etcdpilot.state.restores import begun
     from etcdpilot.state.runs import runs
     from etcdpilot.workflows.status import known_backups
+    from etcdpilot.workflows.unfinished import binding_operations
     from etcdpilot.workflows.upgrade import has_own_directory
 
-    last = next(reversed([*entries(context.state.journal)]), None)
+    last = next(reversed([*entries(context.state)]), None)
     unfinished = last.step if last is not None and last.event == "started" else ""
     run = next(runs(context.state.root, 1), None)
     is_changing = run is not None and run.running
     restore = begun(context.state)
+    binding = binding_operations(context.state, inputs.observed.membership)
+    destroying = [each for each in binding if each.kind is OperationKind.DESTROY]
+    refusals = operation_refusals("apply", context.wanted.name, destroying)
+    plan = planning.plan(inputs)
     return DesiredState(
-        plan=planning.plan(inputs),
+        plan=replace(plan, steps=(), refusals=refusals) if refusals else plan,
         exists=inputs.has_formed,
-        being_destroyed=inputs.being_destroyed,
+        being_destroyed=bool(destroying),
         restoring=restore.verb if restore else "",
         zones=tuple((member.name, member.zone) for member in context.wanted.members),
         lost=tuple(lost_data(inputs).items()) if inputs.has_formed else (),

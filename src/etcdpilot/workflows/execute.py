@@ -37,14 +37,19 @@ from etcdpilot.planning.starting import is_housekeeping
 from etcdpilot.planning.verdict import verdict
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.kept_data import forget_destruction
 from etcdpilot.state.lock import locked
 from etcdpilot.state.runs import RunRecord, recorded
 from etcdpilot.workflows import opening, operations
-from etcdpilot.workflows.locking import hosts_locked
+from etcdpilot.workflows.locking import hosts_locked, keep_findings
 from etcdpilot.workflows.machines import note_machines
-from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.opening import ClusterContext, LockedContext
 from etcdpilot.workflows.status import status_of_cluster
+from etcdpilot.workflows.unfinished import (
+    abandon_destruction,
+    close_described,
+    open_described,
+    require_allowed,
+)
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -78,7 +83,7 @@ class CurrentFile:
 
 Planner = Callable[[ClusterContext], Awaitable[Plan]]
 Edit = Callable[[CurrentFile], Awaitable[str]]
-NextStage = Callable[[ClusterContext, "Outcome"], Awaitable["Change | None"]]
+NextStage = Callable[[LockedContext, "Outcome"], Awaitable["Change | None"]]
 
 
 class Goal(Enum):
@@ -121,7 +126,7 @@ class Change:
     waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
     lost: frozenset[str] = frozenset()  # members whose machines are gone for good
     # called after the user has agreed, before the first step
-    record: Callable[[ClusterContext], None] = record_nothing
+    record: Callable[[LockedContext], None] = record_nothing
     goal: Goal = Goal.MATCH_FILE
     agreement: Agreement = Agreement.STEPS
     origin: Origin = Origin.USER
@@ -171,15 +176,15 @@ async def execute(
     declines; StalePlanError if the cluster or its file keep changing; HostFailed and ClusterFailed
     if a step fails, or the cluster is worse off than planned. Running it again continues.
     """
-    state, clock = StateFolder(root), SystemClock()
+    clock = SystemClock()
     async with AsyncExitStack() as held:
-        held.enter_context(locked(state, change.command, clock.now()))
+        state = held.enter_context(locked(StateFolder(root), change.command, clock.now()))
         record = held.enter_context(recorded(state, change.command, clock.now))
         file = await read_and_edit(path, state, change)
-        context = await held.enter_async_context(
+        opened = await held.enter_async_context(
             opening.open_cluster(file.wanted, state, file.warnings)
         )
-        await held.enter_async_context(hosts_locked(context, change.command, without=change.lost))
+        context = await held.enter_async_context(hosts_locked(opened, state, without=change.lost))
         steps = 0
         while True:
             # "Nothing to do" is only said if it is true of all stages.
@@ -218,8 +223,6 @@ class EditedFile:
 
 
 async def read_and_edit(path: Path, state: StateFolder, change: Change) -> EditedFile:
-    """Begin a stage. Until the user has agreed to it, records are kept in memory."""
-    state.defer_records()
     before = text = read_text(path)
     wanted, warnings = opening.interpret(text, path)
     if change.edit is not None:
@@ -231,7 +234,7 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
 
 
 async def run_stage(
-    context: ClusterContext,
+    context: LockedContext,
     file: EditedFile,
     change: Change,
     dialog: Dialog,
@@ -248,11 +251,8 @@ async def run_stage(
         if file.differs:
             await operations.prepare(context, plan)
         replace_text(file.path, file.before, file.text)
-        state.write_deferred()
-        if plan.start.quorum.is_complete:
-            # An earlier `destroy` has stopped no member. If this is another one, its `record` notes
-            # that it has begun.
-            forget_destruction(state.root)
+        keep_findings(context)
+        abandon_destruction(context, plan)
 
     first, last = await follow_plans(
         context, change, dialog, agreed, record, edits=file.differs, shows_empty=shows_empty
@@ -274,13 +274,28 @@ async def run_stage(
     return Outcome(wanted, first, last, steps, status, remaining, file.differs)
 
 
+async def preview(path: Path, root: Path, change: Change) -> Plan:
+    """The plan that `execute` would show first. Takes no lock, and writes nothing."""
+    state = StateFolder(root)
+    file = await read_and_edit(path, state, change)
+    async with opening.open_cluster(file.wanted, state, file.warnings) as context:
+        context.waived = change.waived
+        return await plan_if_allowed(context, change)
+
+
+async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
+    await require_allowed(context, change.command)
+    plan = await change.plan(context)
+    return plan if context.wanted.has_hosts else without_hosts(plan)
+
+
 async def edit_file(path: Path, root: Path, command: str, edit: Edit) -> bool:
     """Change only the cluster file, without looking at the cluster. Returns whether it changed."""
-    state = StateFolder(root)
-    with locked(state, command, SystemClock().now()):
+    with locked(StateFolder(root), command, SystemClock().now()) as state:
         text = read_text(path)
         edited = await edit(CurrentFile(path, text, opening.interpret(text, path)[0], state))
         replace_text(path, text, edited)
+        state.keep_assumed()
     return edited != text
 
 
@@ -289,28 +304,21 @@ async def execute_external(
 ) -> Outcome:
     """The same for an external cluster, which has no desired state in a cluster file."""
     assert change.then is None
-
-    async def plan(context: ClusterContext) -> Plan:
-        return without_hosts(await change.plan(context))
-
-    async with opening.open_external(config, name, root) as context:
-        state = context.state
+    async with opening.open_external(config, name, root) as opened:
         with (
-            locked(state, change.command, context.clock.now()),
-            recorded(state, change.command, context.clock.now) as record,
+            locked(opened.state, change.command, opened.clock.now()) as state,
+            recorded(state, change.command, opened.clock.now) as record,
         ):
-            state.defer_records()
-            async with hosts_locked(context, change.command):
+            async with hosts_locked(opened, state) as context:
                 context.waived, context.automatic = change.waived, change.origin is Origin.UPKEEP
 
                 async def agreed(plan: Plan) -> None:
                     if context.lock is not None and plan.steps:
                         await context.lock.require()
-                    state.write_deferred()
+                    keep_findings(context)
 
-                planned = replace(change, plan=plan)
                 first, last = await follow_plans(
-                    context, planned, dialog, agreed, record, edits=False
+                    context, change, dialog, agreed, record, edits=False
                 )
                 steps = len(context.done)
                 forget_removed(context)
@@ -357,7 +365,7 @@ def forget_removed(context: ClusterContext) -> None:
 
 
 async def follow_plans(
-    context: ClusterContext,
+    context: LockedContext,
     change: Change,
     dialog: Dialog,
     agreed: Callable[[Plan], Awaitable[None]],
@@ -370,7 +378,7 @@ async def follow_plans(
     first: Plan | None = None
     accepted: Plan | None = None
     for attempt in range(1, ATTEMPTS + 1):
-        plan = await change.plan(context)
+        plan = await plan_if_allowed(context, change)
         first = first or plan
         if change.expected is not None and accepted is None:
             require_the_same(first_release.with_present_guard(change.expected), plan)
@@ -386,9 +394,10 @@ async def follow_plans(
             if accepted is None:
                 await agreed(plan)
             accepted = plan
+        context.state.keep_assumed()
         if not plan.steps:
             break
-        change.record(context)
+        record_beginning(context, change)
         try:
             await follow(context, plan, dialog, record)
             if not plan.continues or change.expected is not None:
@@ -397,7 +406,14 @@ async def follow_plans(
             if attempt == ATTEMPTS or change.expected is not None:
                 raise
     assert first is not None
+    close_described(context, change.command, plan)
     return first, plan
+
+
+def record_beginning(context: LockedContext, change: Change) -> None:
+    change.record(context)
+    if change.goal is Goal.MATCH_FILE:
+        open_described(context, change.command)
 
 
 def is_covered(plan: Plan, agreed: Plan) -> bool:
@@ -411,7 +427,7 @@ def is_covered(plan: Plan, agreed: Plan) -> bool:
 
 
 async def follow(
-    context: ClusterContext, plan: Plan, dialog: Dialog, record: RunRecord, before: int = 0
+    context: LockedContext, plan: Plan, dialog: Dialog, record: RunRecord, before: int = 0
 ) -> None:
     """Apply a plan, and show and record its events. Refused if somebody asks to stop: then the
     current step is finished, and the next one does not begin."""
@@ -426,7 +442,7 @@ async def follow(
 
 
 async def complete(
-    context: ClusterContext, first: Plan, dialog: Dialog, record: RunRecord
+    context: LockedContext, first: Plan, dialog: Dialog, record: RunRecord
 ) -> Plan | None:
     """Write what is known only after the change, such as the IDs of new members.
 
@@ -437,6 +453,7 @@ async def complete(
     if not first.start.quorum.voters:
         return None  # after a first start the member IDs are known already
     rest = await operations.plan(context)
+    context.state.keep_assumed()
     if not is_housekeeping(rest):
         return rest
     before = len(context.done)

@@ -8,12 +8,12 @@ from dataclasses import replace
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.model.plans import Plan, PlanningInput
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning import external_members as planning
-from etcdpilot.state.replaced_members import note_peer_url, read_peer_url
 from etcdpilot.workflows import opening
-from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.opening import ClusterContext, LockedContext
 
 
 async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
@@ -53,7 +53,9 @@ async def substitute(context: ClusterContext, name: str, host: str | None) -> Pl
         waiting = [each for each in context.wanted.members if not each.advertise_client_urls]
         if host is None and len(waiting) == 1:
             host = waiting[0].advertise_peer_urls[0]
-        host = host or read_peer_url(context.state, name)
+        host = host or next(
+            (each.peer_url for each in replaced(context) if each.name == name), None
+        )
         if host is None:
             error = unknown(context, name)
             error.remedy += f"\nIf {name} was removed already, add it again:\n    etcdpilot member add {name} HOST"
@@ -70,11 +72,21 @@ async def substitute(context: ClusterContext, name: str, host: str | None) -> Pl
     return planning.replace_plan(await look(context), old.name, urls)
 
 
-def note_replaced(context: ClusterContext, name: str) -> None:
+def note_replaced(context: LockedContext, name: str) -> None:
     """Record its peer URL, which the next run needs if this one is interrupted."""
     member = find(context, name)
     if member is not None:
-        note_peer_url(context.state, member.name, member.advertise_peer_urls[-1])
+        old_id = dict(context.identity.member_ids).get(member.name, "")
+        own = ReplacedMember(member.name, old_id, member.advertise_peer_urls[-1])
+        members = (*(each for each in replaced(context) if each.name != own.name), own)
+        arguments = ("member", "replace", own.name)
+        operation = OpenOperation(OperationKind.REPLACEMENT, arguments, members=members)
+        context.state.open_operation(operation)
+
+
+def replaced(context: ClusterContext) -> tuple[ReplacedMember, ...]:
+    operation = context.state.operation(OperationKind.REPLACEMENT)
+    return operation.members if operation else ()
 
 
 async def leave(context: ClusterContext, name: str) -> Plan:

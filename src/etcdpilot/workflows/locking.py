@@ -9,11 +9,15 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from etcdpilot.applying.locking import HeldLock, interrupted, locked_hosts
 from etcdpilot.hosts.lock import Lock
 from etcdpilot.model.cluster import HostKind
-from etcdpilot.model.locks import Holder
-from etcdpilot.state.controller import read_controller
-from etcdpilot.state.directory import state_home
+from etcdpilot.state.directory import LockedState, state_home
 from etcdpilot.state.lock import locked, owner_line
-from etcdpilot.workflows.opening import ClusterContext, journal_of
+from etcdpilot.state.records import CONTROLLER
+from etcdpilot.workflows.opening import (
+    ClusterContext,
+    LockedContext,
+    journal_of,
+    with_lock,
+)
 
 
 def tell_on_stderr(text: str) -> None:
@@ -21,27 +25,28 @@ def tell_on_stderr(text: str) -> None:
 
 
 @asynccontextmanager
-async def at_work(
-    context: ClusterContext, doing: str, without: frozenset[str] = frozenset()
-) -> AsyncIterator[None]:
-    """Hold both locks while the block runs. Refused names the command that holds one of them."""
-    with locked(context.state, doing, context.clock.now()):
-        async with hosts_locked(context, doing, without):
-            yield
+async def at_work(context: ClusterContext, doing: str) -> AsyncIterator[LockedContext]:
+    """Hold both locks while the block runs, for work that needs no agreement. Refused names the
+    command that holds one of them."""
+    with locked(context.state, doing, context.clock.now()) as held:
+        async with hosts_locked(context, held) as working:
+            keep_findings(working)
+            yield working
 
 
 @asynccontextmanager
 async def hosts_locked(
     context: ClusterContext,
-    doing: str,
+    state: LockedState,
     without: frozenset[str] = frozenset(),
-) -> AsyncIterator[None]:
+) -> AsyncIterator[LockedContext]:
     """Hold the lock on the hosts while the block runs; the state directory is locked already.
 
     Every change on hosts or through etcd then first checks the lock, and raises LockLost if it is
     lost. `without`: members whose machines are gone, which do not count for the majority.
     """
     expires = context.wanted.kind is not HostKind.LOCAL
+    doing = state.command
     async with lock_of(context, doing, without, expires=expires) as held:
         if held.before is not None:
             then = (
@@ -53,11 +58,10 @@ async def hosts_locked(
                 f"An earlier command ({held.before.owner}) {interrupted(held.before)}. {then}"
             )
             if expires:  # the journal of a local cluster has that step already
-                before = held.before
-                context.state.when_written(lambda: note_takeover(context, before))
+                context.taken_over = held.before
         context.lock, context.connection.before_change = held, held.confirm
         try:
-            yield
+            yield with_lock(context, state)
         finally:
             context.lock, context.connection.before_change = None, None
 
@@ -82,7 +86,7 @@ def lock_of(
         if identity is not None and identity.formed
         else frozenset[str]()
     )
-    controller = read_controller(context.state).line(context.identity.cluster_id)
+    controller = context.state.read(CONTROLLER).line(context.identity.cluster_id)
     return locked_hosts(
         context.hosts,
         Lock(context.wanted.name, owner, controller=controller),
@@ -93,7 +97,10 @@ def lock_of(
     )
 
 
-def note_takeover(context: ClusterContext, before: Holder) -> None:
-    journal_of(context).write(
-        "lock taken over", f"from {before.owner}, which {interrupted(before)}", context.clock.now()
-    )
+def keep_findings(context: LockedContext) -> None:
+    """Record what was found out so far. Only after the user has agreed."""
+    context.state.keep_assumed()
+    if before := context.taken_over:
+        what = f"from {before.owner}, which {interrupted(before)}"
+        journal_of(context).write("lock taken over", what, context.clock.now())
+        context.taken_over = None

@@ -15,7 +15,8 @@ from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retir
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import guard_path
 from etcdpilot.rendering.local_script import script_path
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.records import LEFT, LOGINS, MACHINES
 
 Machines = tuple[MemberSpec, ...]
 
@@ -26,7 +27,7 @@ def former_machines(wanted: ClusterSpec, state: StateFolder) -> tuple[Machines, 
     from etcdpilot.clusterfile.build import member
 
     gone, moving = [], []
-    for document in state.machines():
+    for document in state.read(MACHINES):
         old = member(document)
         now = next((each for each in wanted.members if each.name == old.name), None)
         if now is None:
@@ -45,7 +46,7 @@ def with_kept_timers(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
     """A cluster of the first release keeps its timers, unless the cluster file sets them."""
     if not wanted.unset_timers:
         return wanted
-    had = [*map(first_options_in, state.machines())]
+    had = [*map(first_options_in, state.read(MACHINES))]
     if not had and wanted.abilities.lives_in_its_folder:  # exports of its state have no machines
         had = [*map(first_options_on_disk, wanted.members)]
     kept = [
@@ -79,32 +80,30 @@ def missed_a_restore(old: MemberSpec, state: StateFolder) -> bool:
     identity = state.identity() if state.was_restored else None
     if identity is None:
         return False
-    is_left = any(document["host"] == old.host for document in state.left_machines())
+    is_left = any(document["host"] == old.host for document in state.read(LEFT))
     return is_left or old.name not in dict(identity.member_ids)
 
 
-def note_machines(wanted: ClusterSpec, state: StateFolder, not_reached: Container[str]) -> None:
+def note_machines(wanted: ClusterSpec, state: LockedState, not_reached: Container[str]) -> None:
     """Record the machines of all members after a completed change. `not_reached`: the members whose
     hosts were out of reach."""
-    state.write_machines([document_of(member) for member in wanted.members])
+    state.write(MACHINES, tuple(map(document_of, wanted.members)))
     note_left_machines(wanted, state, not_reached)
     if wanted.auth is not None:
-        from etcdpilot.state.users import note_programs
-
         programs: dict[str, tuple[str, ...]] = {}
         for consumer in wanted.consumers:
             programs[consumer.etcd_user] = (
                 *programs.get(consumer.etcd_user, ()),
                 consumer.title,
             )
-        note_programs(state.root, programs)
+        state.write(LOGINS, replace(state.read(LOGINS), programs=programs))
 
 
 def note_left_machines(
-    wanted: ClusterSpec, state: StateFolder, not_reached: Container[str]
+    wanted: ClusterSpec, state: LockedState, not_reached: Container[str]
 ) -> None:
     """Remember machines that were out of reach when their members left, for `destroy`."""
-    left = {str(document["host"]): document for document in state.left_machines()}
+    left = {str(document["host"]): document for document in state.read(LEFT)}
     for member in wanted.former:
         if member.name in not_reached:
             name = plain_name(member.name)
@@ -113,7 +112,7 @@ def note_left_machines(
             left.pop(member.host, None)
     for member in wanted.members:
         left.pop(member.host, None)
-    state.write_left_machines(list(left.values()))
+    state.write(LEFT, tuple(left.values()))
 
 
 def note_second_replacement(
@@ -125,16 +124,16 @@ def note_second_replacement(
     The recorded host is that of the first replaced member. If the new member votes already, it is
     the one that leaves, and it would be looked for on the wrong host.
     """
-    machines = state.machines()
+    machines = state.read(MACHINES)
     recorded = next((each for each in machines if each["name"] == now.name), None)
     if not now.retire or recorded is None or recorded["host"] == now.host:
         return
     if old != now.retire:
         present = document_of(now)
-        state.write_machines([present if each is recorded else each for each in machines])
-        state.write_left_machines([*state.left_machines(), recorded])
+        state.assume(MACHINES, tuple(present if each is recorded else each for each in machines))
+        state.assume(LEFT, (*state.read(LEFT), recorded))
     elif host not in (None, now.host):
-        state.write_left_machines([*state.left_machines(), document_of(now)])
+        state.assume(LEFT, (*state.read(LEFT), document_of(now)))
 
 
 def left_machines(wanted: ClusterSpec, state: StateFolder) -> Machines:
@@ -146,21 +145,21 @@ def left_machines(wanted: ClusterSpec, state: StateFolder) -> Machines:
         replace(
             member(document), name=MemberRef(document["name"], MemberRole.LEFT, document["host"])
         )
-        for document in state.left_machines()
+        for document in state.read(LEFT)
         if document["host"] not in hosts
     )
 
 
-def note_newcomers(wanted: ClusterSpec, state: StateFolder) -> None:
+def note_newcomers(wanted: ClusterSpec, state: LockedState) -> None:
     """Record new machines before anything is changed, so that they are known after an interruption,
     even if the cluster file no longer names them."""
     if not wanted.has_hosts:
         return
-    there = state.machines()
+    there = state.read(MACHINES)
     hosts = {document["name"]: document["host"] for document in there}
     new = [document_of(member) for member in wanted.members if member.name not in hosts]
     if new:
-        state.write_machines([*there, *new])
+        state.write(MACHINES, (*there, *new))
     # The new host of a member that is being replaced, until `note_left_machines` forgets it.
     replacing = [
         each for each in wanted.members if each.retire and each.host != hosts.get(each.name)
@@ -172,9 +171,9 @@ def note_newcomers(wanted: ClusterSpec, state: StateFolder) -> None:
         if not each.retire and retired(each.name) in wanted.former_names
     ]
     if replacing or missed:
-        left = {str(document["host"]): document for document in state.left_machines()}
+        left = {str(document["host"]): document for document in state.read(LEFT)}
         left |= {each.host: document_of(each) for each in (*replacing, *missed)}
-        state.write_left_machines(list(left.values()))
+        state.write(LEFT, tuple(left.values()))
 
 
 def document_of(member: MemberSpec) -> dict[str, Any]:

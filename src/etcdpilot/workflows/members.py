@@ -5,6 +5,7 @@ from __future__ import annotations
 from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.planning.membership import ABSENT
+from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows import opening
 from etcdpilot.workflows.execute import Change, CurrentFile
 from etcdpilot.workflows.machines import note_second_replacement
@@ -65,7 +66,7 @@ def remove(name: str) -> Change:
 
     async def edit(file: CurrentFile) -> str:
         if name not in file.wanted.names and any(
-            machine.get("name") == name for machine in file.state.machines()
+            machine.get("name") == name for machine in file.state.read(MACHINES)
         ):
             return file.text  # an interrupted run has removed it from the file already
         return remove_member(file.text, name, **file.place)

@@ -8,8 +8,9 @@ import hashlib
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from etcdpilot.clusterfile import cache
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -33,9 +34,10 @@ from etcdpilot.model.membership import MemberState
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
-from etcdpilot.state.directory import Identity, StateFolder, state_home
+from etcdpilot.state.directory import LockedState, StateFolder, state_home
+from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, IDENTITY, LAST_BACKUP, Identity
 from etcdpilot.state.schedules import apply_schedules_members
-from etcdpilot.workflows.machines import document_of, former_machines, with_kept_timers
+from etcdpilot.workflows.machines import former_machines, with_kept_timers
 
 if TYPE_CHECKING:
     from etcdpilot.applying.locking import HeldLock
@@ -43,6 +45,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.model.files import Files
     from etcdpilot.model.findings import Finding
+    from etcdpilot.model.locks import Holder
     from etcdpilot.model.plans import Plan, PlanningInput
     from etcdpilot.model.steps import Step
     from etcdpilot.releases.local_binaries import LocalBinary
@@ -73,6 +76,7 @@ class ClusterContext:
     done: list[Step] = field(default_factory=list)  # steps that this run has completed
     waiting: Plan | None = None  # changes of the cluster file that `start` leaves to `apply`
     lock: HeldLock | None = None  # while it is held
+    taken_over: Holder | None = None  # whose expired lock, until the journal says so
     told: Identity | None = None  # of an external cluster
     automatic: bool = False  # the change was started by `upkeep run`
     left_hosts_asked: bool = False  # whether they are back, which is asked once
@@ -83,11 +87,23 @@ class ClusterContext:
         return self.told or self.state.identity() or new_identity(self.wanted, self.wanted.token)
 
 
+class LockedContext(ClusterContext):
+    """A cluster whose records may be written. Planners get a `ClusterContext`, so they cannot."""
+
+    state: LockedState
+
+
+def with_lock(context: ClusterContext, held: LockedState) -> LockedContext:
+    """The same object: its connection may be replaced, and is closed by whoever has opened it."""
+    context.state = held
+    return cast("LockedContext", context)
+
+
 @asynccontextmanager
 async def open_cluster(
     wanted: ClusterSpec, state: StateFolder | Path, warnings: tuple[Problem, ...] = ()
 ) -> AsyncIterator[ClusterContext]:
-    """Closes all connections at the end."""
+    """Writes nothing: what it finds out is only assumed. Closes all connections at the end."""
     state = StateFolder(state) if isinstance(state, Path) else state
     hosts = hosts_of(wanted)
     try:
@@ -99,15 +115,15 @@ async def open_cluster(
 
 @asynccontextmanager
 async def open_again(
-    before: ClusterContext, wanted: ClusterSpec, warnings: tuple[Problem, ...]
-) -> AsyncIterator[ClusterContext]:
+    before: LockedContext, wanted: ClusterSpec, warnings: tuple[Problem, ...]
+) -> AsyncIterator[LockedContext]:
     """The cluster for the next stage of a change. It keeps the connections to the hosts, and with
     them their lock."""
     await before.connection.close()
     async with open_through(before.hosts, wanted, before.state, warnings) as context:
         context.lock = before.lock
         context.connection.before_change = before.lock.confirm if before.lock else None
-        yield context
+        yield with_lock(context, before.state)
 
 
 @asynccontextmanager
@@ -117,12 +133,11 @@ async def open_through(
     former, before = former_machines(wanted, state)
     hosts.wanted = wanted = with_kept_timers(replace(wanted, former=former, before=before), state)
     written = await with_addresses_read(wanted, state, hosts)
-    hosts.wanted = wanted = with_settled(written, state.bootstrap())
+    hosts.wanted = wanted = with_settled(written, state.read(BOOTSTRAP))
     if wanted.adopted is not None and state.identity() is None:
         from etcdpilot.workflows.adopted_state import fill_state
 
         await fill_state(wanted, state, hosts)
-        state.write_machines([document_of(member) for member in wanted.members])
     elif wanted.tls.issuer.borrows_operator:
         from etcdpilot.workflows.adopted_state import renew_copy
 
@@ -147,7 +162,6 @@ async def open_external(
     """
     from etcdpilot.model.external import external_cluster
     from etcdpilot.planning.external import for_external_cluster
-    from etcdpilot.state.last_backup import read_last_backup
     from etcdpilot.workflows.external import open_members
 
     async with open_members(config) as (found, connection):
@@ -166,16 +180,41 @@ async def open_external(
             yield context
         except EtcdpilotError as error:
             error.remedy = for_external_cluster(error.remedy)
-            if not name and (newest := read_last_backup(context.state)):
+            if not name and (newest := context.state.read(LAST_BACKUP)):
                 # only a cluster file says where to look for the latest
                 path = newest.where.removeprefix("file://")
                 error.remedy = error.remedy.replace("backup show latest", f"backup show {path}")
             raise
 
 
+def keep_assumed(context: ClusterContext, command: str) -> None:
+    """For a command that changes no host, but whose result needs what it has found out. Takes the
+    lock for a moment, and only if there is something to record."""
+    if context.state.has_assumed:
+        from etcdpilot.state.lock import locked
+
+        with locked(context.state, command, context.clock.now()) as held:
+            held.keep_assumed()
+
+
+def fetch_credentials(wanted: ClusterSpec, root: Path, command: str) -> None:
+    """For a command that needs the certificates of etcdpilot as files. Those of an adopted cluster
+    are only on its hosts at first, and a copy of a member's certificate expires."""
+    if wanted.adopted is None:
+        return
+    state = StateFolder(root)
+    from etcdpilot.workflows.adopted_state import needs_new_copy
+
+    async def fetch() -> None:
+        async with open_cluster(wanted, state) as context:
+            keep_assumed(context, command)
+
+    if state.identity() is None or (wanted.tls.installed and needs_new_copy(state)):
+        asyncio.run(fetch())
+
+
 async def settle_bootstrap(context: ClusterContext) -> None:
-    """Before a first start with discovery or DNS: find out the token or the names, and record
-    them."""
+    """Before a first start with discovery or DNS: find out the token or the names."""
     written, identity = context.written or context.wanted, context.state.identity()
     if isinstance(written.bootstrap, Static) or (identity is not None and identity.formed):
         return
@@ -185,12 +224,12 @@ async def settle_bootstrap(context: ClusterContext) -> None:
 
     if isinstance(written.bootstrap, Discovery):
         settled, warnings = await settle_discovery(
-            written, context.state.bootstrap(), context.state.write_bootstrap
+            written, context.state.read(BOOTSTRAP), partial(context.state.assume, BOOTSTRAP)
         )
     else:
         observed = await look_at_names(with_settled(written, None), context.hosts)
         settled, warnings = settled_names(written, observed), warnings_of_names(written, observed)
-        context.state.write_bootstrap(settled)
+        context.state.assume(BOOTSTRAP, settled)
     context.wanted = context.hosts.wanted = with_settled(written, settled)
     context.warnings = (
         *context.warnings,
@@ -213,13 +252,13 @@ async def with_addresses_read(
 ) -> ClusterSpec:
     """Addresses of interfaces are read once and recorded, so that the URLs of members do not
     change."""
-    wanted = with_addresses(wanted, state.addresses())
+    wanted = with_addresses(wanted, state.read(ADDRESSES))
     if missing := unread(wanted):
         from etcdpilot.observing.services import read_addresses
 
         found = await read_addresses(missing, hosts)
         wanted = with_addresses(wanted, found)
-        state.write_addresses({**state.addresses(), **found})
+        state.assume(ADDRESSES, {**state.read(ADDRESSES), **found})
     return wanted
 
 
@@ -342,14 +381,14 @@ def about_binary(binary: LocalBinary) -> Iterator[str]:
         )
 
 
-def journal_of(context: ClusterContext) -> Journal:
+def journal_of(context: LockedContext) -> Journal:
     import secrets  # and in the functions that need it: `status` does not
 
     from etcdpilot.state.journal import UPKEEP, Journal
     from etcdpilot.state.lock import user
 
     by = UPKEEP if context.automatic else user()
-    return Journal(context.state.journal, run=secrets.token_hex(4), by=by)
+    return Journal(context.state, run=secrets.token_hex(4), by=by)
 
 
 async def look(
@@ -370,7 +409,7 @@ async def look(
 
 
 async def look_at_whole_cluster(context: ClusterContext) -> PlanningInput:
-    """The input of a plan. Records the token of a new cluster, and the IDs of new members."""
+    """The input of a plan. Assumes the token of a new cluster, and the IDs of new members."""
     inputs = await look_with_consumers(context, record_identity(context))
     return record_member_ids(context, await with_users_observed(context, inputs))
 
@@ -382,7 +421,7 @@ async def look_with_consumers(context: ClusterContext, recorded: RecordedState) 
     from etcdpilot.observing.consumer_files import look_at_consumers
 
     inputs, consumers = await asyncio.gather(
-        look(context, recorded), look_at_consumers(context.wanted, context.state.root)
+        look(context, recorded), look_at_consumers(context.wanted, context.state)
     )
     return replace(inputs, observed=replace(inputs.observed, consumers=consumers))
 
@@ -395,17 +434,18 @@ async def with_users_observed(context: ClusterContext, inputs: PlanningInput) ->
     from etcdpilot.observing.users import look_at_users
     from etcdpilot.state.users import require_password_files
 
-    require_password_files(context.state.root, auth)
+    require_password_files(context.state, auth)
     if not inputs.observed.membership.quorum.holds:
         return inputs
     users = await look_at_users(
-        context.wanted, auth, context.connection, context.state.root, inputs.recorded.cluster_id
+        context.wanted, auth, context.connection, context.state, inputs.recorded.cluster_id
     )
     return replace(inputs, observed=replace(inputs.observed, users=users))
 
 
 def record_identity(context: ClusterContext) -> RecordedState:
-    """Record the token before it is used, with the IDs that etcd computes from it."""
+    """Choose the token of a new cluster, with the IDs that etcd computes from it. It is recorded
+    before the first step."""
     import secrets
 
     before = context.told or context.state.identity()
@@ -416,7 +456,7 @@ def record_identity(context: ClusterContext) -> RecordedState:
     else:
         identity = before if before.formed else followed(context.wanted, before)
     if identity != before:
-        context.state.write_identity(identity)
+        context.state.assume(IDENTITY, identity)
     return with_others(context, remember(context.state, identity))
 
 
@@ -440,7 +480,7 @@ def record_member_ids(context: ClusterContext, inputs: PlanningInput) -> Plannin
     ids = listed_member_ids(inputs)
     if ids == inputs.recorded.member_ids:
         return inputs
-    context.state.write_identity(replace(context.identity, member_ids=ids))
+    context.state.assume(IDENTITY, replace(context.identity, member_ids=ids))
     recorded = replace(inputs.recorded, member_ids=ids)
     return replace(inputs, recorded=recorded, files=all_files(context.wanted, recorded))
 

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.state.restores import require_none_begun
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.workflows.machines import note_newcomers
 from etcdpilot.workflows.opening import (
     RELEASE,
     ClusterContext,
+    LockedContext,
     journal_of,
     look,
     look_at_whole_cluster,
@@ -28,9 +28,7 @@ if TYPE_CHECKING:
 
 
 async def plan(context: ClusterContext) -> Plan:
-    """Make a plan. For a new cluster this also chooses and records the token, which the plan
-    needs."""
-    require_none_begun(context.state)
+    """Make a plan. For a new cluster this also chooses the token, which the plan needs."""
     await settle_bootstrap(context)
     await include_returned_hosts(context)
     return planned(context, await look_at_whole_cluster(context))
@@ -48,7 +46,7 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
 
 
 async def apply(
-    context: ClusterContext,
+    context: LockedContext,
     agreed: Plan,
     require_going_on: Callable[[int, int], None] | None = None,
 ) -> AsyncGenerator[Event]:
@@ -63,6 +61,7 @@ async def apply(
     from etcdpilot.applying.executor import StepExecutor
     from etcdpilot.model.events import Done, PlanBecameStale
 
+    context.state.keep_assumed()
     note_newcomers(context.wanted, context.state)
     executor = StepExecutor(
         context.wanted,
@@ -99,7 +98,6 @@ async def start(context: ClusterContext) -> Plan:
     """
     from etcdpilot.planning.starting import is_housekeeping, start_plan
 
-    require_none_begun(context.state)
     await settle_bootstrap(context)
     inputs = await look_at_whole_cluster(context)
     whole = planned(context, inputs)
@@ -134,7 +132,6 @@ async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -
     from etcdpilot import planning
     from etcdpilot.model.step_facts import Trait
 
-    require_none_begun(context.state)
     restarted = (step for step in context.done if Trait.RESTARTS in step.traits)
     done = frozenset(name for step in restarted for name in step.hosts)
     others = context.wanted.names - only if only else frozenset[str]()

@@ -33,7 +33,9 @@ from etcdpilot.planning.recovering import find_survivors, left_out_with_data, qu
 from etcdpilot.planning.restoring import restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.restores import has_switched, read_former, unfinished, write_restore
+from etcdpilot.state.records import FORMER
+from etcdpilot.state.restores import has_switched, note_restore, unfinished
+from etcdpilot.state.store import LOCK
 from etcdpilot.workflows import opening, operations
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.revisions import present_floor, recorded_floor
@@ -55,7 +57,7 @@ def clusters_of(state: StateFolder) -> tuple[str, ...]:
     """The ID of the cluster, and those before earlier restores."""
     identity = state.identity()
     present = identity.cluster_id if identity is not None and identity.formed else ""
-    return known_clusters(present, (each.cluster_id for each in read_former(state)))
+    return known_clusters(present, (each.cluster_id for each in state.read(FORMER)))
 
 
 async def settle_above_all_revisions(
@@ -274,14 +276,15 @@ async def drill(
             remedy="To see all backups:\n    etcdpilot backup list",
         )
     clock = SystemClock()
-    with locked(StateFolder(folder), "backup drill", clock.now()):
+    with locked(StateFolder(folder), "backup drill", clock.now()) as held:
         await remove_temporary_cluster(folder)
         begun = clock.monotonic()
         quota = str(max(DEFAULT_QUOTA, path.stat().st_size * 2))
         opening.begin_local(folder / CLUSTER_FILE, options, {"quota-backend-bytes": quota})
         wanted, _ = opening.read_file(folder / CLUSTER_FILE)
         try:
-            async with opening.open_cluster(wanted, folder) as context:
+            async with opening.open_cluster(wanted, held) as opened:
+                context = opening.with_lock(opened, held)
                 restore = settle(
                     context,
                     await judged_source(path, name, terms, recorded_floor(context, raises=True)),
@@ -290,7 +293,7 @@ async def drill(
                 agreed = await plan(context, restore)
                 if agreed.refusals:
                     raise agreed.refusals[0].error
-                write_restore(context.state, restore)
+                note_restore(context.state, restore)
                 async for _ in operations.apply(context, agreed):
                     pass
                 found = await compared(path, context.connection.client(), begun)
@@ -310,5 +313,5 @@ async def remove_temporary_cluster(folder: Path) -> None:
     for each in folder.iterdir():
         if each.is_dir():
             shutil.rmtree(each, ignore_errors=True)
-        elif each != StateFolder(folder).lock:
+        elif each.name != LOCK:
             each.unlink(missing_ok=True)

@@ -7,9 +7,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.errors import Refused
 from etcdpilot.observing.restoring import Terms, judged_source
-from etcdpilot.state.restores import begun, keep_fetched, unfinished, write_restore
+from etcdpilot.state.restores import begun, keep_fetched, note_restore, unfinished
 from etcdpilot.workflows import recovering
 from etcdpilot.workflows.execute import Agreement, Change, Goal, Planner
 from etcdpilot.workflows.recovering import RestoreOptions
@@ -21,7 +20,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.restoring import Restore, RestoreSource
     from etcdpilot.model.survivors import Survivor
     from etcdpilot.state.directory import StateFolder
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.opening import ClusterContext, LockedContext
 
 RECOVER_QUORUM = "recover quorum"
 
@@ -61,7 +60,7 @@ class SnapshotRestore:
         )
         return await recovering.plan(context, self.restore)
 
-    def record(self, context: ClusterContext) -> None:
+    def record(self, context: LockedContext) -> None:
         assert self.restore is not None
         if (
             self.snapshot is not None
@@ -72,7 +71,7 @@ class SnapshotRestore:
             self.source = replace(self.restore.source, path=str(kept))
             self.restore = replace(self.restore, source=self.source)
             self.snapshot = replace(self.snapshot, fetched=False)
-        write_restore(context.state, self.restore)
+        note_restore(context.state, self.restore)
 
 
 @dataclass
@@ -110,13 +109,7 @@ class QuorumRecovery:
         before = unfinished(context.state)
         if before is not None and before.started and before.verb == RECOVER_QUORUM:
             return await recovering.has_quorum(context)  # then only its last check is left
-        before = begun(context.state)
-        if before is not None and before.verb != RECOVER_QUORUM:
-            raise Refused(
-                f"The restore from {before.source.name} is not complete.",
-                remedy="Continue it:\n    etcdpilot restore",
-            )
-        return before is not None
+        return begun(context.state) is not None
 
     async def collect(self, context: ClusterContext) -> None:
         self.gathering = await recovering.look_for_survivors(context, self.options)
@@ -127,10 +120,10 @@ class QuorumRecovery:
         lost = recovering.accepted_loss(self.gathering, chosen, self.member, self.options)
         self.source = replace(chosen.source, accepted_loss=lost)
 
-    def record(self, context: ClusterContext) -> None:
+    def record(self, context: LockedContext) -> None:
         assert self.restore is not None
         self.agreed = True
-        write_restore(context.state, self.restore)
+        note_restore(context.state, self.restore)
 
     def discard_copies(self) -> None:
         """Called if the user declines: deletes the copies of the members' data."""
@@ -155,7 +148,7 @@ def continued(options: RestoreOptions, state: StateFolder) -> RestoreOptions:
 
 
 def change_of(
-    options: RestoreOptions, plan: Planner, record: Callable[[ClusterContext], None]
+    options: RestoreOptions, plan: Planner, record: Callable[[LockedContext], None]
 ) -> Change:
     """The user agrees to the restore as a whole, not to single steps."""
     return Change(

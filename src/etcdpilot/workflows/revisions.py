@@ -10,7 +10,8 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.restoring import can_bump
 from etcdpilot.model.revisions import RevisionFloor, revision_by_clock
-from etcdpilot.state.restores import has_switched, read_former, read_restore, read_revision
+from etcdpilot.state.records import FORMER, REVISION
+from etcdpilot.state.restores import has_switched, last_restore
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.opening import ClusterContext
@@ -19,11 +20,11 @@ if TYPE_CHECKING:
 def recorded_floor(context: ClusterContext, *, raises: bool) -> RevisionFloor:
     """From the state directory. Enough if the snapshot is the present data of a member."""
     state = context.state
-    recorded, last = read_revision(state), read_restore(state)
-    seen = [recorded or 0]
+    recorded, last = state.read(REVISION), last_restore(state)
+    seen = [recorded.highest if recorded else 0]
     if last is not None:
         seen += [last.source.seen, last.first_revision if has_switched(state, last) else 0]
-    unrecorded = len(read_former(state)) if recorded is None else 0
+    unrecorded = len(state.read(FORMER)) if recorded is None else 0
     return RevisionFloor(max(seen), unrecorded, raises, can_bump(context.wanted.version))
 
 

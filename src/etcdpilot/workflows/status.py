@@ -14,7 +14,7 @@ from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.status import Backups, Status
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.observing.status import look_at_status
-from etcdpilot.state.last_backup import read_last_backup
+from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
 from etcdpilot.workflows.external import open_members
 from etcdpilot.workflows.returned import answering_on_left_hosts
@@ -38,7 +38,7 @@ async def status_of_cluster(context: ClusterContext) -> Status:
 
 def known_backups(context: ClusterContext) -> Backups:
     """From the state directory: asking the store would take too long for `status`."""
-    newest, backup = read_last_backup(context.state), context.wanted.backup
+    newest, backup = context.state.read(LAST_BACKUP), context.wanted.backup
     age = context.clock.now() - newest.taken_at if newest else None
     missing = tuple(missing_schedules(context.wanted, context.state))
     if backup is None:

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.errors import Busy, HostFailed, SpecError
 from etcdpilot.model.users import ROOT
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.state.controller import begin_generation, read_controller
+from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import import_state
 from etcdpilot.state.lock import locked
+from etcdpilot.state.records import CONTROLLER
 from etcdpilot.state.sealed_copy import generation_of, open_copy, private_key_for, seal_state
 
 if TYPE_CHECKING:
@@ -65,11 +66,11 @@ async def take_over(
     operator = ROOT if wanted.tls.issuer.issues_here else ""
     trusted = await trusted_by_members(wanted)
     name, found = newest_of_cluster(copies, private, trusted, operator)
-    state, clock = StateFolder(root), SystemClock()
-    with locked(state, COMMAND, clock.now()):
-        before = read_controller(state).generation
+    clock = SystemClock()
+    with locked(StateFolder(root), COMMAND, clock.now()) as state:
+        before = state.read(CONTROLLER).generation
         import_state(state, wanted.name, found, name)
-        begin_generation(state, max(before, read_controller(state).generation), clock.now())
+        begin_generation(state, max(before, state.read(CONTROLLER).generation), clock.now())
     return name
 
 

@@ -30,9 +30,11 @@ from etcdpilot.observing.recorded_state import remember
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.pki.reading import read_certificate
 from etcdpilot.state.clients import issued_clients
-from etcdpilot.state.directory import Identity, StateFolder
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import Identity
 from etcdpilot.workflows.ca_rotation import trust_of_clients
 from tests.accepted_certificates import CLIENT, PEER, old_authorities
+from tests.states import writing
 from tests.unit.clusters import cluster
 
 NOW = datetime.now(UTC)
@@ -43,7 +45,7 @@ as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files
 
 @pytest.fixture
 def state(tmp_path: Path) -> StateFolder:
-    found = StateFolder(tmp_path / "state")
+    found = writing(tmp_path / "state")
     make_missing((CLIENT, PEER), WANTED, found, NOW)
     return found
 
@@ -197,7 +199,7 @@ def test_a_ca_file_that_also_contains_other_authorities_is_not_overwritten(
 ):
     issue(state, tmp_path / "here")
     own = tmp_path / "here" / "ca.crt"
-    other = StateFolder(tmp_path / "other")
+    other = writing(tmp_path / "other")
     make_missing((CLIENT, PEER), WANTED, other, NOW)
     mixed = own.read_bytes() + other.client_ca.read_bytes()
     own.write_bytes(mixed)
@@ -251,9 +253,9 @@ def test_every_copy_of_a_certificate_is_known_until_its_files_are_gone(
     """A program may have a copy on each of its hosts. All copies must be replaced for a new CA."""
     for name in ("second", "first", "second"):  # the newest one is last
         issue(state, tmp_path / name)
-    places = [each.directory for each in issued_clients(state.root)]
+    places = [each.directory for each in issued_clients(state)]
     assert places == [str(tmp_path / "first"), str(tmp_path / "second")]
     shutil.rmtree(tmp_path / "first")
     issue(state, tmp_path / "third")
-    places = [each.directory for each in issued_clients(state.root)]
+    places = [each.directory for each in issued_clients(state)]
     assert places == [str(tmp_path / "second"), str(tmp_path / "third")]

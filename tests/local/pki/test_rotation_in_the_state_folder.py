@@ -18,10 +18,19 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.rotation import Rotation, RotationPhase
 from etcdpilot.observing.recorded_state import authority, trusted
 from etcdpilot.pki.reading import key_matches
-from etcdpilot.state import rotation as places
-from etcdpilot.state.directory import Identity, KeptPair, StateFolder
+from etcdpilot.state.declaring import PairRecords
+from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import export_state, import_state, opened_export
+from etcdpilot.state.records import (
+    AUTHORITIES,
+    IDENTITY,
+    NEXT_AUTHORITIES,
+    RETIRED_AUTHORITIES,
+    Identity,
+)
+from etcdpilot.state.rotation import ended_rotation, note_rotation
 from tests.accepted_certificates import CLIENT, PEER, old_authorities
+from tests.states import writing
 from tests.unit.clusters import cluster
 
 NAMES = (CLIENT, PEER)
@@ -32,27 +41,25 @@ BEGAN = NOW.isoformat()
 @pytest.fixture
 def state(tmp_path: Path) -> StateFolder:
     """A state directory with its first authorities, and with new ones that no member trusts yet."""
-    found = StateFolder(tmp_path / "state")
+    found = writing(tmp_path / "state")
     old_authorities(found)
     wanted: ClusterSpec = cluster()
     make_next(NAMES, wanted, found, datetime.now(UTC))
     return found
 
 
-def pair(state: StateFolder, stem: Path) -> KeptPair:
-    found = state.pair_at(stem)
+def pair(state: StateFolder, place: PairRecords) -> KeptPair:
+    found = state.pair(place)
     assert found is not None
     return found
 
 
 def old_and_new(state: StateFolder) -> tuple[KeptPair, KeptPair]:
-    return pair(state, state.root / places.FOLDER / CLIENT), pair(
-        state, places.next_place(state.root, CLIENT)
-    )
+    return pair(state, AUTHORITIES.pair(CLIENT)), pair(state, NEXT_AUTHORITIES.pair(CLIENT))
 
 
 def in_phase(state: StateFolder, phase: RotationPhase) -> StateFolder:
-    places.write_rotation(state.root, Rotation(phase, NAMES, BEGAN))
+    note_rotation(state, Rotation(phase, NAMES, BEGAN))
     return state
 
 
@@ -80,7 +87,7 @@ class PowerCut(Exception):
     pass
 
 
-@pytest.mark.parametrize("at", range(1, 13))
+@pytest.mark.parametrize("at", range(2, 14))
 async def test_an_interrupted_exchange_of_certificates_leaves_matching_keys_and_is_finished_later(
     state: StateFolder, at: int, monkeypatch: pytest.MonkeyPatch
 ):
@@ -103,7 +110,7 @@ async def test_an_interrupted_exchange_of_certificates_leaves_matching_keys_and_
         unlink(path, missing_ok)
 
     with monkeypatch.context() as patched:
-        patched.setattr(places, "write_private", written)
+        patched.setattr("etcdpilot.state.store.write_private", written)
         patched.setattr(Path, "unlink", unlinked)
         with pytest.raises(PowerCut):
             noted(last, wanted, state, NOW)
@@ -117,19 +124,20 @@ async def test_an_interrupted_exchange_of_certificates_leaves_matching_keys_and_
     noted(last, wanted, state, NOW)
     assert state.authority(CLIENT) == new and state.rotation() is None
     retired = [
-        path.with_suffix("") for path in (state.root / places.RETIRED).glob(f"{CLIENT}-*.crt")
+        RETIRED_AUTHORITIES.pair(path.stem)
+        for path in (state.root / "authorities/retired").glob(f"{CLIENT}-*.crt")
     ]
     assert [pair(state, stem) for stem in retired] == [old]
-    assert places.ended_rotation(state.root) == NOW
-    assert not list((state.root / places.NEXT).iterdir())
+    assert ended_rotation(state) == NOW
+    assert not list((state.root / "authorities/next").iterdir())
 
 
 def test_a_state_that_was_exported_during_a_ca_rotation_continues_on_another_machine(
     state: StateFolder, tmp_path: Path
 ):
-    state.write_identity(Identity("prod", "t0k3n", "c1", (), formed=True))
+    state.write(IDENTITY, Identity("prod", "t0k3n", "c1", (), formed=True))
     in_phase(state, RotationPhase.ISSUING)
-    second = StateFolder(tmp_path / "second")
+    second = writing(tmp_path / "second")
     import_state(
         second, "prod", opened_export(export_state(state, "words"), "words", "file"), "file"
     )
@@ -140,6 +148,6 @@ def test_a_state_that_was_exported_during_a_ca_rotation_continues_on_another_mac
 
 
 def test_a_ca_rotation_in_an_unknown_phase_is_not_continued(state: StateFolder):
-    (state.root / places.ROTATION).write_text('{"phase": "halfway"}')
+    (state.root / "rotation.json").write_text('{"phase": "halfway"}')
     with pytest.raises(SpecError, match="damaged"):
         state.authority(CLIENT)

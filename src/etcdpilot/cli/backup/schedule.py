@@ -30,12 +30,12 @@ from etcdpilot.files.permissions import find_weakness, own_code, user_name
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.restoring import V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import SCHEDULES
 from etcdpilot.state.schedules import (
     has_timer,
     is_installed,
     note_cron_line,
     note_members,
-    noted_schedules,
     timer_name,
     upkeep_timer,
 )
@@ -230,7 +230,7 @@ def remove_schedule(chosen: SelectedCluster, unit: str, *, yes: bool = False) ->
     if is_installed(unit):
         continue_as_root(yes=yes)
     state, maintenance = StateFolder(chosen.state), upkeep_timer(chosen.wanted.name)
-    line = noted_schedules(state).cron_line
+    line = state.read(SCHEDULES).cron_line
     if line:
         note_cron_line(state, "")
         click.echo(f"Run `crontab -e`, and delete this line if it is there:\n    {line}")
@@ -252,7 +252,7 @@ def end_request(chosen: SelectedCluster, *, on_members: bool) -> None:
     from etcdpilot.workflows.backup_schedule import end_schedule
     from etcdpilot.workflows.execute import edit_file
 
-    noted = noted_schedules(StateFolder(chosen.state))
+    noted = StateFolder(chosen.state).read(SCHEDULES)
     here = not noted.cron_line and not has_timer(chosen.wanted)
     edit = end_schedule(here=here, on_members=on_members)
     if asyncio.run(edit_file(chosen.file, chosen.state, "backup schedule", edit)):

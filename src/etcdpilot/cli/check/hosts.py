@@ -35,7 +35,6 @@ def hosts(file: str | None, state: str | None, output: str, load: str) -> None:
     file, and compares them with what etcd recommends. Takes a few seconds. Exits with 1 if a
     member could not work there.
     """
-    from etcdpilot.console.changes import state_without_lock
     from etcdpilot.model.hardware import Load
     from etcdpilot.workflows.check_hosts import check_hosts
     from etcdpilot.workflows.opening import open_cluster
@@ -43,8 +42,7 @@ def hosts(file: str | None, state: str | None, output: str, load: str) -> None:
     chosen = select_cluster(file, state)
 
     async def run() -> HostReport:
-        state = state_without_lock(chosen)
-        async with open_cluster(chosen.wanted, state, chosen.warnings) as context:
+        async with open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
             return await check_hosts(context, Load(load))
 
     report = asyncio.run(run())

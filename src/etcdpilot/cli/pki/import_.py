@@ -60,10 +60,10 @@ def import_(
     chosen, now = select_cluster(file, state), datetime.now(UTC)
     texts = [(str(path), read(path)) for path in files]
     trusted = [read(path) if path else None for path in (ca, peer_ca)]
-    with locked(StateFolder(chosen.state), "pki import", now):
+    with locked(StateFolder(chosen.state), "pki import", now) as held:
         taken = import_certificates(
-            asyncio.run(with_present_addresses(chosen)),
-            chosen.state,
+            asyncio.run(with_present_addresses(chosen, held)),
+            held,
             texts,
             trusted[0],
             trusted[1],

@@ -18,6 +18,7 @@ from etcdpilot.console.options import DIFF, EVENTS, YES
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import wrapped
+from etcdpilot.state.directory import StateFolder
 
 if TYPE_CHECKING:
     from etcdpilot.model.recorded_state import IssuedClient
@@ -42,7 +43,7 @@ def renew(file: str | None, state: str | None, output: str, yes: bool, events: b
     from etcdpilot.workflows.execute import Change, Goal, execute
 
     chosen, events = select_cluster(file, state), events or output == "json"
-    before = issued_clients(chosen.state)
+    before = issued_clients(StateFolder(chosen.state))
     change = Change("pki renew", plan=certificates.renew, goal=Goal.KEEP_HEALTHY)
     terminal = Terminal(confirm_steps(yes=yes), format_of("", events=events))
     asyncio.run(execute(chosen.file, chosen.state, change, terminal))
@@ -57,7 +58,9 @@ def renewed_since(
     from etcdpilot.state.clients import issued_clients
 
     old = {client.fingerprint for client in before}
-    return tuple(each for each in issued_clients(chosen.state) if each.fingerprint not in old)
+    return tuple(
+        each for each in issued_clients(StateFolder(chosen.state)) if each.fingerprint not in old
+    )
 
 
 def renewed_text(chosen: SelectedCluster, before: Sequence[IssuedClient]) -> str:

@@ -15,7 +15,7 @@ from etcdpilot.console.suggestions import completed
 from etcdpilot.console.text import clean
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.errors import SpecError
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
 
 if TYPE_CHECKING:
@@ -42,18 +42,19 @@ def request(
     from etcdpilot.workflows.certificate_requests import make_requests
 
     chosen = select_cluster(file, state)
-    with locked(StateFolder(chosen.state), "pki request", datetime.now(UTC)):
-        made = make_requests(asyncio.run(with_present_addresses(chosen)), chosen.state, names)
+    with locked(StateFolder(chosen.state), "pki request", datetime.now(UTC)) as held:
+        made = make_requests(asyncio.run(with_present_addresses(chosen, held)), held, names)
     if out is not None:
         made = tuple(copy_request(each, out) for each in made)
     click.echo(requests_as_json(made) if output == "json" else completed(requests_as_text(made)))
 
 
-async def with_present_addresses(chosen: SelectedCluster) -> ClusterSpec:
+async def with_present_addresses(chosen: SelectedCluster, held: LockedState) -> ClusterSpec:
     """The cluster with the present addresses of its members."""
     from etcdpilot.workflows import opening
 
-    async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+    async with opening.open_cluster(chosen.wanted, held, chosen.warnings) as context:
+        held.keep_assumed()
         return context.wanted
 
 

@@ -22,6 +22,7 @@ from etcdpilot.console.as_root import continue_as_root
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file
 from etcdpilot.model.backups import interval_of
 from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import is_installed, timer_name, upkeep_timer
 
 if TYPE_CHECKING:
@@ -119,7 +120,7 @@ def writable(chosen: SelectedCluster) -> list[str]:
     url = store_of(chosen.wanted, chosen.state.absolute()).url
     if url.startswith("file://"):
         folders.append(url.removeprefix("file://"))
-    folders += [client.directory for client in issued_clients(chosen.state)]
+    folders += [client.directory for client in issued_clients(StateFolder(chosen.state))]
     return list(dict.fromkeys(folders))
 
 

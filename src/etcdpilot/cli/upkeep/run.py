@@ -28,6 +28,7 @@ from etcdpilot.console.selecting import (
 )
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.maintenance import Task, TaskResult
+from etcdpilot.state.upkeep import TASKS
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.execute import Change, Dialog, Outcome
@@ -76,9 +77,8 @@ def run(
     notify        send messages, if the cluster file says how
     """
     from etcdpilot.state.directory import StateFolder
-    from etcdpilot.state.maintenance import only_run, read_record
-    from etcdpilot.state.proposals import read_proposals
     from etcdpilot.state.schedules import note_scheduled_run
+    from etcdpilot.state.upkeep import only_run, read_proposals
     from etcdpilot.workflows.upkeep import maintenance
 
     chosen = select_cluster(file, state, needs_hosts=False)
@@ -99,7 +99,7 @@ def run(
             if scheduled:
                 note_scheduled_run(folder)
         else:
-            record = read_record(folder)
+            record = folder.read(TASKS)
     proposals = read_proposals(folder)
     if output == "json":
         click.echo(documents.dump(texts.record_document(record, proposals)))

@@ -16,6 +16,7 @@ from etcdpilot.console.selecting import (
     with_output,
 )
 from etcdpilot.console.suggestions import say
+from etcdpilot.state.upkeep import TASKS
 
 if TYPE_CHECKING:
     pass
@@ -29,12 +30,11 @@ def status(file: str | None, state: str | None, output: str) -> None:
     something needs a person."""
     from etcdpilot.planning.maintenance import intervals
     from etcdpilot.state.directory import StateFolder
-    from etcdpilot.state.maintenance import read_record
-    from etcdpilot.state.proposals import read_proposals
+    from etcdpilot.state.upkeep import read_proposals
 
     chosen = select_cluster(file, state, needs_hosts=False)
     state_folder = StateFolder(chosen.state)
-    record, proposals = read_record(state_folder), read_proposals(state_folder)
+    record, proposals = state_folder.read(TASKS), read_proposals(state_folder)
     now = datetime.now(UTC)
     every = intervals(chosen.wanted)
     if output == "json":

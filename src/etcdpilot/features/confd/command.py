@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 from click import get_current_context
 
-from etcdpilot.console.selecting import select_cluster
+from etcdpilot.console.selecting import need_credentials, select_cluster
 from etcdpilot.features.confd.values import ConfdSettings
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.state.directory import StateFolder
@@ -83,6 +83,7 @@ def _of_cluster(settings: ConfdSettings) -> ConfdSettings:
     if access is not None:
         given = (access.cacert, access.cert, access.key)
         return with_cluster(settings, access.endpoints, given)
+    need_credentials(chosen, "confd")
     folder = StateFolder(chosen.state.absolute()) if chosen.wanted.encrypted else None
     certificates = (
         (str(folder.client_ca), str(folder.operator_certificate), str(folder.operator_key))

@@ -11,16 +11,15 @@ import asyncio
 import hashlib
 import json
 import time
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.dialog import require_named_removals
-from etcdpilot.console.endpoints import carry_out_on
+from etcdpilot.console.endpoints import carry_out_on, preview_on
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.dashboard.actions import Action, change_for
 from etcdpilot.model.codec import encode
-from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, StalePlanError
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
 from etcdpilot.model.runs import PlanOutline, outline
 from etcdpilot.model.saved_plans import without_secrets
 from etcdpilot.state.runs import runs
@@ -36,10 +35,6 @@ FRESH_SECONDS = 10.0
 BEGIN_SECONDS = 120.0  # to fetch programs before the first step
 
 
-class Declined(Refused):
-    """The plan is only looked at."""
-
-
 def digest(plan: Plan) -> str:
     """Of everything that a plan does, with the contents of files. Reasons may be worded differently
     the next time."""
@@ -47,26 +42,6 @@ def digest(plan: Plan) -> str:
     for planned in document["steps"]:
         planned["step"].pop("because", None)
     return hashlib.sha256(json.dumps(document).encode()).hexdigest()
-
-
-@dataclass
-class Looking:
-    """A user who reads the plan and declines. `removes`: members that the user wants to remove."""
-
-    removes: tuple[str, ...] = ()
-    plan: PlanOutline | None = None
-    digest: str = ""
-
-    def show_plan(self, plan: Plan) -> None:
-        self.plan, self.digest = outline(plan), digest(plan)
-
-    async def ask(self, context: ClusterContext, plan: Plan) -> None:
-        require_named_removals(plan, self.removes)
-        raise Declined("The plan was only shown.")
-
-    def show_event(self, event: Event) -> None: ...
-
-    def conclude(self, unhealthy: ClusterFailed | None) -> None: ...
 
 
 @dataclass
@@ -176,16 +151,18 @@ class Planner:
         return task
 
     async def _make(self, proposal: Proposal) -> None:
-        dialog = Looking(proposal.action.removes)
+        from etcdpilot.workflows.execute import require_no_refusals
+
         try:
             async with change_for(proposal.action, self.cluster) as change:
-                with suppress(Declined):
-                    await carry_out_on(self.cluster.choose(), change, dialog)
+                plan = await preview_on(self.cluster.choose(), change)
+            proposal.plan, proposal.digest = outline(plan), digest(plan)
+            require_no_refusals(plan)
+            require_named_removals(plan, proposal.action.removes)
         except EtcdpilotError as error:
             proposal.error = error
         except Exception as error:
             proposal.error = unforeseen(error)
-        proposal.plan, proposal.digest = dialog.plan, dialog.digest
         asyncio.get_running_loop().call_soon(self.cluster.news.tell)  # once this task is done
 
     async def _carry_out(self, proposal: Proposal, dialog: Approving) -> None:

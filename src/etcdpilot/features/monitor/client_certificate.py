@@ -31,14 +31,12 @@ def client_files(chosen: SelectedCluster, directory: Path | None, owner: str | N
     if chosen.wanted.tls.issuer.copies_operator:
         own = (state.client_ca, state.operator_certificate, state.operator_key)
         return ClientFiles(*(str(path.absolute()) for path in own))
-    before = next(
-        (each for each in reversed(issued_clients(state.root)) if each.name == NAME), None
-    )
+    before = next((each for each in reversed(issued_clients(state)) if each.name == NAME), None)
     if directory is None and before is not None and Path(before.directory).is_dir():
         directory = Path(before.directory)
     if directory is None:
         directory, owner = usual_place(chosen, owner)
-    before = issued_to(state.root, NAME, directory)
+    before = issued_to(state, NAME, directory)
     options = ClientOptions(
         NAME,
         "",

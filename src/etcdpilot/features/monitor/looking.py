@@ -26,7 +26,7 @@ from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.comparison import Effort, comparable
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.state.last_backup import read_last_backup
+from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.sizes import record_size
 from etcdpilot.workflows import certificates, opening
 from etcdpilot.workflows.diagnose import (
@@ -189,7 +189,7 @@ async def known_backups(
     """From the store that belongs to the cluster file; without one, what was recorded. None if
     this cluster has no backups from etcdpilot."""
     if not has_file:
-        newest = read_last_backup(context.state)
+        newest = context.state.read(LAST_BACKUP)
         return KnownBackups(newest.taken_at, None) if newest else None
     where = find_where(file, str(context.state.root), None)
     stored = (await backups(where.store, where.cluster)).backups

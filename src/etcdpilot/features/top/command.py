@@ -20,6 +20,7 @@ from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened,
 from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.state.records import SIZES
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -68,11 +69,10 @@ class Watching:
 
     def __init__(self, context: ClusterContext, *, no_writes: bool) -> None:
         from etcdpilot.features.top.sampling import WriteCounter
-        from etcdpilot.state.sizes import recorded_sizes
 
         self._context = context
         self._samples: deque[Sample] = deque(maxlen=SAMPLES)
-        self._sizes = list(recorded_sizes(context.state))
+        self._sizes = list(context.state.read(SIZES))
         self._counter = WriteCounter(time.monotonic())
         self._counting: asyncio.Task[None] | None = None
         if no_writes:

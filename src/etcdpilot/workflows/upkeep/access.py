@@ -21,7 +21,6 @@ async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
     """Log in to the hosts, ask the members, write to the store, and read the CA keys."""
     found = [await proof("write to the backup store", "", write_to_store(cluster))]
     async with cluster.opened() as context:
-        context.state.defer_records()  # this command does not hold the lock
         if cluster.wanted.abilities.uses_ssh:
             names = [member.name for member in cluster.wanted.members]
             logins = (proof("log in to the host", name, log_in(context, name)) for name in names)

@@ -18,7 +18,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange
 from etcdpilot.planning.maintenance import due_tasks, intervals
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.maintenance import read_record, write_record
+from etcdpilot.state.upkeep import TASKS
 from etcdpilot.workflows.upkeep.notifying import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
 from etcdpilot.workflows.upkeep.unattended import (
@@ -39,14 +39,14 @@ async def run(
 ) -> UpkeepRecord:
     """Carry out the tasks that are due, or those in `only`, and record each result at once."""
     state = StateFolder(cluster.root)
-    record = read_record(state)
+    record = state.read(TASKS)
     tasks = tuple(only) or due_tasks(intervals(cluster.wanted), record, now())
     for task in Task:
         if task not in tasks:
             continue
         result = with_verdict(await result_of(task, cluster), cluster)
         record = record.with_result(result, now())
-        write_record(state, record)
+        state.note(TASKS, record)
         show(result)
     return record
 

@@ -16,9 +16,7 @@ from etcdpilot.model.maintenance import Outcome, Task, TaskResult
 from etcdpilot.model.sentences import clean
 from etcdpilot.planning.notices import new_notices
 from etcdpilot.releases.local_binaries import programs_on_path
-from etcdpilot.state.maintenance import read_record
-from etcdpilot.state.notices import read_sent, write_sent
-from etcdpilot.state.proposals import read_proposals
+from etcdpilot.state.upkeep import NOTICES, TASKS, read_proposals
 
 if TYPE_CHECKING:
     from etcdpilot.model.notices import Notice, NotifySpec
@@ -37,15 +35,15 @@ async def notify(cluster: MaintainedCluster) -> TaskResult:
     if cluster.policy.notify is None:
         text = "no messages are sent, because the cluster file has no upkeep.notify"
         return TaskResult(Task.NOTIFY, Outcome.DONE, text)
-    sent = read_sent(state)
-    for notice in tuple(new_notices(read_record(state), read_proposals(state), sent)):
+    sent = state.read(NOTICES)
+    for notice in tuple(new_notices(state.read(TASKS), read_proposals(state), sent)):
         try:
             failure = await send(notice, cluster.policy.notify, cluster) or failure
         except EtcdpilotError as error:
             failure = error
             continue  # the next message may be accepted
         sent, count = sent.after(notice), count + 1
-        write_sent(state, sent)
+        state.note(NOTICES, sent)
     if failure is not None:
         raise failure
     text = f"messages sent: {count}" if count else "no news"

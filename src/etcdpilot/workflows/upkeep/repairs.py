@@ -14,7 +14,7 @@ from etcdpilot.planning.repairs import (
     find_problems,
     free_spares,
 )
-from etcdpilot.state.proposals import drop_proposal, read_history, read_proposals, write_history
+from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
 from etcdpilot.workflows import opening
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
@@ -61,8 +61,8 @@ async def look_for_problems(cluster: MaintainedCluster) -> ChangeHistory:
             or not await others_reach(context.connection, problem.member, problem.member_id)
         ]
     now = cluster.now()
-    history = read_history(cluster.state, now).with_problems(found, now)
-    write_history(cluster.state, history)
+    history = cluster.state.read(HISTORY).recent(now).with_problems(found, now)
+    cluster.state.note(HISTORY, history)
     keys = {change.key for change in found}
     for proposal in read_proposals(cluster.state):
         if proposal.change.action.is_repair and proposal.change.key not in keys:

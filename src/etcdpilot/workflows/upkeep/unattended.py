@@ -27,7 +27,7 @@ from etcdpilot.planning.repairs import (
     remove_learner_plan,
 )
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.proposals import drop_proposal, read_history, save_proposal, write_history
+from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
 from etcdpilot.workflows import opening, operations
 from etcdpilot.workflows.execute import Change, CurrentFile, Goal, Origin
 from etcdpilot.workflows.machines import note_second_replacement
@@ -102,12 +102,12 @@ class Unattended:
             save_proposal(state, settled(self.change, plan), plan)
             raise Proposed(f"a change is proposed; number of steps: {len(plan.steps)}")
         if self.plan is None:
-            history = read_history(state, now)
+            history = state.read(HISTORY).recent(now)
             if before := history.earlier(self.change):
                 raise repeated(before)
             if why := reason_to_wait(self.change, policy, history, now):
                 raise Postponed(why)
-            write_history(state, history.with_begun(self.change, now))
+            state.note(HISTORY, history.with_begun(self.change, now))
         self.plan = plan
 
     def show_event(self, event: Event) -> None:
@@ -144,8 +144,8 @@ async def change_unattended(
     made = replace(change_for(change), command=COMMAND, origin=Origin.UPKEEP)
     outcome = await cluster.change(made, dialog)
     if dialog.plan is not None:
-        history = read_history(cluster.state, cluster.now())
-        write_history(cluster.state, history.with_ended(change, cluster.now()))
+        history = cluster.state.read(HISTORY).recent(cluster.now())
+        cluster.state.note(HISTORY, history.with_ended(change, cluster.now()))
     drop_proposal(cluster.state, change.key)
     return outcome, what_was_done(dialog.plan)
 

@@ -1,0 +1,186 @@
+"""Every record of a state directory: its name, its type, and what happens if it is damaged.
+
+A `Record` or a `Family` is written with the lock, and exported. A `Note` is neither. The notes of
+`upkeep run` are in `upkeep.py`, so that `status` does not import their types.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import field
+from pathlib import Path
+from typing import Any
+
+from etcdpilot.libs.identifiers import plain_hex
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy, mention
+from etcdpilot.model.backups import LastBackup
+from etcdpilot.model.bootstrap import ResolvedBootstrap
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.locks import Controller
+from etcdpilot.model.operations import OpenOperation
+from etcdpilot.model.recorded_state import IssuedClient
+from etcdpilot.model.restoring import Former, Restore
+from etcdpilot.model.rotation import Rotation
+from etcdpilot.state.declaring import Family, Note, PairRecords, Record, file_record
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """The token, and the IDs that etcd computes from it. Recorded before they are used."""
+
+    cluster: str
+    token: str
+    cluster_id: str
+    member_ids: tuple[tuple[str, str], ...]
+    formed: bool
+    tried: tuple[str, ...] = ()  # SHA-256 of the tokens of failed first starts
+
+    def name_of(self, member: str) -> str:
+        """The name of the member if `member` is its ID. Otherwise `member` itself."""
+        names = {plain_hex(number): name for name, number in self.member_ids}
+        return names.get(plain_hex(member), member)
+
+
+@dataclass(frozen=True, slots=True)
+class HighestRevision:
+    """That the cluster had reached at its last restore, or has begun with."""
+
+    highest: int
+
+
+@dataclass(frozen=True, slots=True)
+class KnownLogins:
+    """By user: the digest of the password that was last set, and the consumers that used it after
+    the last complete change. `checks["due"]`: their access was not checked yet with auth."""
+
+    digests: dict[str, str] = field(default_factory=dict)
+    programs: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    checks: dict[str, bool] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class KeptData:
+    """Data that `destroy` has renamed. `before` is the data directory, `path` where it is now."""
+
+    member: str
+    host: str
+    before: str
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
+class NotedSchedules:
+    """Schedules that cannot be seen on this machine, so their installation is recorded."""
+
+    members: bool = False
+    cron_line: str = ""  # as it was printed; whether it is in a crontab is not known
+    cron_runs: bool = False  # it has started a run
+
+
+def damaged(path: Path | str, why: str) -> SpecError:
+    """The error for a damaged file that can only be restored from a copy."""
+    return SpecError(
+        f"{path} is damaged.",
+        why=why,
+        remedy=Remedy(
+            f"Import it from a file that {mention('state export')} wrote. This does not change the cluster:",
+            Command("state import FILE"),
+        ),
+    )
+
+
+def damaged_operation(path: Path, why: str) -> SpecError:
+    error = damaged(path, why)
+    without = Remedy(
+        "Without such a file, delete it. If the journal shows an interrupted command, run that again:",
+        Command.shell("rm {}", path),
+        Command("journal"),
+    )
+    return SpecError(error.what, why=why, remedy=Remedy(error.advice, without))
+
+
+MachineDocuments = tuple[dict[str, Any], ...]  # members of a cluster file
+
+# ---- the cluster ----
+
+IDENTITY = Record[Identity | None]("identity.json", Identity, None, if_damaged=damaged)
+# Its identities before restores, the oldest first.
+FORMER = Record[tuple[Former, ...]](
+    "former.json", tuple[Former, ...], (), if_damaged=None, tagged=True
+)
+REVISION = Record[HighestRevision | None]("revision.json", HighestRevision, None, if_damaged=None)
+# Which machine manages it. Generation 0 until another one has taken over.
+CONTROLLER = Record("controller.json", Controller, Controller(), if_damaged=None)
+# The result of discovery or DNS for the first start.
+BOOTSTRAP = Record[ResolvedBootstrap | None](
+    "bootstrap.json", ResolvedBootstrap, None, if_damaged=None
+)
+JOURNAL = file_record("journal.jsonl")
+
+# ---- its members ----
+
+# Those of the cluster file that was applied last.
+MACHINES = Record[MachineDocuments]("machines.json", MachineDocuments, (), if_damaged=None)
+# Those that were removed while their hosts could not be reached, so that etcd is still there.
+LEFT = Record[MachineDocuments]("left-machines.json", MachineDocuments, (), if_damaged=None)
+LAST_RUNS = Record[Mapping[str, LastRun]]("last-runs.json", dict[str, LastRun], {}, if_damaged=None)
+# For members with an `interface:`: the interface and its address, as read on the host.
+ADDRESSES = Record[Mapping[str, tuple[str, str]]](
+    "addresses.json", dict[str, tuple[str, str]], {}, if_damaged=None
+)
+KEPT_DATA = Record[tuple[KeptData, ...]](
+    "kept-data.json", tuple[KeptData, ...], (), if_damaged=None
+)
+
+# ---- certificates and passwords ----
+
+AUTHORITIES = Family("authorities")  # NAME.crt and NAME.key; during a rotation, the old ones
+NEXT_AUTHORITIES = Family("authorities/next")  # the new ones, until the rotation is complete
+RETIRED_AUTHORITIES = Family("authorities/retired")  # former ones, as NAME-ID
+CLIENT_CA = file_record("ca.crt")  # the CAs that clients must trust
+OPERATOR_CERTIFICATE, OPERATOR_KEY = file_record("client.crt"), file_record("client.key")
+OPERATOR = PairRecords(OPERATOR_CERTIFICATE, OPERATOR_KEY)
+# Both in one record, while they are replaced.
+NEW_OPERATOR = Record[tuple[str, str] | None](
+    "client.new.json", tuple[str, str], None, if_damaged=None
+)
+# Fingerprints of issued leaves and the SHA-256 of their key files. The keys are not kept.
+ISSUED = Record[tuple[tuple[str, str], ...]](
+    "issued.json", tuple[tuple[str, str], ...], (), if_damaged=None
+)
+CLIENTS = Record[tuple[IssuedClient, ...]](
+    "clients.json", tuple[IssuedClient, ...], (), if_damaged=None
+)
+REQUESTS = Family("requests", r"[\w.-]+\.(crt|csr|key)")  # wait for a signature
+IMPORTED = Family("imported", r"[\w.-]+\.(crt|csr|key)")  # signed, and in use
+PASSWORDS = Family("passwords", r"[^/]+")
+LOGINS = Record("logins.json", KnownLogins, KnownLogins(), if_damaged=None)
+
+# ---- operations ----
+
+OPERATIONS = Record[tuple[OpenOperation, ...]](
+    "operations.json", tuple[OpenOperation, ...], (), if_damaged=damaged_operation, tagged=True
+)
+# The last ones that were finished. Earlier releases have also kept unfinished ones here.
+RESTORE = Record[Restore | None](
+    "restore.json", Restore, None, if_damaged=damaged_operation, tagged=True
+)
+ROTATION = Record[Rotation | None]("rotation.json", Rotation, None, if_damaged=damaged_operation)
+# Only earlier releases have written these.
+BEING_DESTROYED = file_record("being-destroyed")
+PAUSED = Record[tuple[str, ...]]("paused.json", tuple[str, ...], (), if_damaged=None)
+REPLACED = Record[Mapping[str, str]]("replaced-members.json", dict[str, str], {}, if_damaged=None)
+
+# ---- notes ----
+
+# The newest verified backup, so that `status` does not need to ask the store.
+LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_damaged=None)
+# Times in seconds since 1970 and the bytes in use, oldest first.
+SIZES = Note[tuple[tuple[float, int], ...]](
+    "sizes.json", tuple[tuple[float, int], ...], (), if_damaged=None
+)
+SCHEDULES = Note("schedules.json", NotedSchedules, NotedSchedules(), if_damaged=None)
+
+EXPORTED = tuple(each for each in globals().values() if isinstance(each, Record | Family))

@@ -1,0 +1,186 @@
+"""Where the records of a cluster are kept: the interface, and a directory that implements it."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, suppress
+from datetime import datetime
+from pathlib import Path
+from typing import Protocol
+
+from etcdpilot.files.permissions import (
+    make_directory,
+    make_private_directory,
+    others_can_make,
+    require_trusted,
+)
+from etcdpilot.files.writing import write_private
+from etcdpilot.model.errors import Busy, SpecError
+from etcdpilot.model.locks import QUESTION, Holder
+
+LOCK, IGNORE = "lock", ".gitignore"
+WHAT = "The state directory"
+
+
+class RecordStore(Protocol):
+    """Contents by name, such as `authorities/peer-ca.key`.
+
+    Each write is complete or has not happened, and is durable before the next one begins. Callers
+    rely on this order to survive a crash.
+    """
+
+    def read(self, name: str) -> bytes | None:
+        """None if there is no such record."""
+
+    def names(self, folder: str) -> list[str]:
+        """The sorted names directly below `folder/`, without it."""
+
+    def locked(self, holder: Mapping[str, object], now: datetime) -> AbstractContextManager[None]:
+        """Hold the lock, or raise Busy at once. `holder` describes this process to others."""
+
+    def write(self, name: str, content: bytes | None) -> None:
+        """Only called with the lock. None deletes the record. A store whose lock can expire must
+        make this conditional on the version that it found when it took the lock."""
+
+    def append(self, name: str, line: bytes) -> None:
+        """Like `write`, for the journal."""
+
+    def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
+        """Read, change and write in one step, without the lock. `change` may be called again."""
+
+
+class RecordDirectory:
+    """One file for each record, which only its owner can read. Created with the first write.
+    Refused if other users could change it, because its certificates decide who is trusted."""
+
+    def __init__(self, root: Path) -> None:
+        require_trusted(root, WHAT, there=root.is_dir())
+        if others_can_make(root):
+            # Create it now. Otherwise, another user could, and we would trust the files in it.
+            make_private_directory(root, WHAT)
+        self.root = root
+
+    def read(self, name: str) -> bytes | None:
+        try:
+            return (self.root / name).read_bytes()
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+
+    def names(self, folder: str) -> list[str]:
+        return sorted(path.name for path in (self.root / folder).glob("*") if path.is_file())
+
+    def write(self, name: str, content: bytes | None) -> None:
+        path = self.root / name
+        if content is None:
+            path.unlink(missing_ok=True)
+            return
+        self.make()
+        make_directory(path.parent)
+        write_private(path, content)
+
+    def append(self, name: str, line: bytes) -> None:
+        handle = os.open(self.root / name, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+        try:
+            os.write(handle, line)
+            os.fdatasync(handle) if hasattr(os, "fdatasync") else os.fsync(handle)
+        finally:
+            os.close(handle)
+
+    def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
+        if not self.root.exists() and change(None) is None:
+            return
+        self.make()
+        with alone_in(self.root):
+            try:
+                before = self.read(name)
+            except PermissionError:  # written by root, and replaced now
+                before = None
+            if (after := change(before)) != before:
+                self.write(name, after)
+
+    @contextmanager
+    def locked(self, holder: Mapping[str, object], now: datetime) -> Iterator[None]:
+        """The kernel releases the lock when the process ends, so nothing needs cleaning up after a
+        killed one. A directory that was only created for the lock is removed afterwards."""
+        made = [each for each in (self.root, *self.root.parents) if not each.exists()]
+        handle = self._lock_file(now)
+        try:
+            os.ftruncate(handle, 0)
+            os.pwrite(handle, json.dumps(holder).encode(), 0)
+            yield
+        finally:
+            if made and {each.name for each in self.root.glob("*")} <= {LOCK, IGNORE}:
+                for name in (IGNORE, LOCK):
+                    (self.root / name).unlink(missing_ok=True)
+                with suppress(OSError):  # another cluster has its state directory beside it
+                    for each in made:
+                        each.rmdir()
+            os.close(handle)
+
+    def _lock_file(self, now: datetime) -> int:
+        """Open and lock the file. Raises Busy if another process holds the lock."""
+        path = self.root / LOCK
+        while True:
+            self.make()
+            try:
+                handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+            except FileNotFoundError:
+                continue  # the directory was removed in this moment
+            try:
+                fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                if is_file_of(handle, path):
+                    return handle
+                os.close(handle)  # the process that held the lock has removed this file
+            except BlockingIOError:
+                owner = holder_of(handle)
+                os.close(handle)
+                held_for = Holder(owner).held_for(now)
+                raise Busy(
+                    f"Another etcdpilot is changing this cluster: {owner}.",
+                    why=f"It has held {path}{held_for and f' for {held_for}'}.",
+                    remedy=f"Wait until it has finished, then run this again. {QUESTION}",
+                ) from None
+
+    def make(self) -> None:
+        """Create the directory. Raises SpecError if that is not possible."""
+        try:
+            make_private_directory(self.root, WHAT)
+            ignore = self.root / IGNORE
+            if not ignore.exists():
+                ignore.write_text("*\n")
+        except OSError as error:
+            raise SpecError(
+                f"The state directory {self.root} cannot be created.",
+                why=f"{error.strerror}: {error.filename}",
+                remedy="Choose a directory that you can write to, with --dir (for up) or --state.",
+            ) from error
+
+
+def is_file_of(handle: int, path: Path) -> bool:
+    try:
+        return os.path.samestat(os.fstat(handle), path.stat())
+    except FileNotFoundError:
+        return False
+
+
+@contextmanager
+def alone_in(folder: Path) -> Iterator[None]:
+    """Wait until no other process creates this folder, or updates a note in it."""
+    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(handle)
+
+
+def holder_of(handle: int) -> str:
+    """A description of the process that holds the lock."""
+    try:
+        owner = json.loads(os.pread(handle, 4096, 0))
+        return f"{owner['doing']}, process {owner['pid']} of {owner['user']} on {owner['host']}, since {owner['since']}"
+    except (ValueError, KeyError):
+        return "it has just started"

@@ -1,0 +1,90 @@
+"""The notes of `upkeep run`, and the lock that keeps two of its runs apart."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.maintenance import UpkeepRecord
+from etcdpilot.model.notices import SentNotices
+from etcdpilot.model.plans import Plan
+from etcdpilot.model.saved_plans import change_in, plan_from_document, plan_to_document
+from etcdpilot.model.upkeep_policy import AutomaticChange, ChangeHistory, Proposal
+from etcdpilot.state.declaring import Note
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.store import RecordDirectory
+
+
+def damaged_history(path: Path, why: str) -> SpecError:
+    return SpecError(
+        f"{path} cannot be read, so nothing is changed automatically.",
+        why=why,
+        remedy="This file lists the changes that etcdpilot has made by itself, so that it makes none of them "
+        "twice. Look in the journal whether the last one was completed, then delete the file:\n"
+        f"    etcdpilot journal\n    rm {shlex.quote(str(path))}",
+    )
+
+
+# The results of its tasks. Without them, every task is due.
+TASKS = Note("upkeep.json", UpkeepRecord, UpkeepRecord(), if_damaged=None, tagged=True)
+# What people were told. Without it, messages are sent twice, not never.
+NOTICES = Note("notices.json", SentNotices, SentNotices(), if_damaged=None, tagged=True)
+# The changes that it has made by itself.
+HISTORY = Note(
+    "automatic-changes.json",
+    ChangeHistory,
+    ChangeHistory(),
+    if_damaged=damaged_history,
+    tagged=True,
+)
+PROPOSALS = "proposals"  # a folder of saved plans
+
+
+def proposal_note(key: str) -> Note[dict[str, Any]]:
+    """A damaged one is written again by the next run."""
+    return Note(f"{PROPOSALS}/{key}.json", dict[str, Any], {}, if_damaged=None)
+
+
+def save_proposal(state: StateFolder, change: AutomaticChange, plan: Plan) -> None:
+    """An earlier one for the same cause is replaced."""
+    state.note(proposal_note(change.key), plan_to_document(plan, change))
+
+
+def drop_proposal(state: StateFolder, key: str) -> None:
+    state.note(proposal_note(key), {})
+
+
+def read_proposals(state: StateFolder) -> tuple[Proposal, ...]:
+    found = []
+    for name in state.store.names(PROPOSALS):
+        note = proposal_note(name.removesuffix(".json"))
+        document = state.read(note)
+        with suppress(ValueError):
+            change, plan = change_in(document), plan_from_document(document)
+            if change is not None:
+                steps = tuple(str(each.step) for each in plan.steps)
+                found.append(Proposal(change, steps, str(state.root / note.name)))
+    return tuple(found)
+
+
+@contextmanager
+def only_run(state: StateFolder) -> Iterator[bool]:
+    """Whether no other run is at work on this machine. The kernel ends this when the process
+    dies."""
+    RecordDirectory(state.root).make()
+    handle = os.open(state.root / "upkeep.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            yield False
+        else:
+            yield True
+    finally:
+        os.close(handle)
