@@ -113,7 +113,7 @@ def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     Other differences from the cluster file stay for `apply`. They do not prevent a renewal, and
     neither does a member that is down.
     """
-    if inputs.wanted.tls.given is not None or not inputs.wanted.encrypted:
+    if not inputs.wanted.issues_certificates:
         return plan_of(inputs, without=NOTHING_TO_DO)
     if reasons := tuple(untrusted_refusals(inputs)):
         return plan_of(inputs, refusals=reasons)
@@ -147,7 +147,7 @@ def other_change_refusal(
     rest: Plan, wanted: ClusterSpec, recorded: RecordedState
 ) -> Refusal | None:
     """Refused if there are other changes in the cluster file, which the user may not expect."""
-    if not wanted.tls.issued_here or not wanted.encrypted:
+    if not wanted.issues_certificates:
         return none_of_ours(wanted)
     expected = is_of_certificates if recorded.rotation is None else may_belong_to_phase
     others = [each.step for each in rest.steps if not expected(each.step)]

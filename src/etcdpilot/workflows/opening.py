@@ -209,7 +209,7 @@ def fetch_credentials(wanted: ClusterSpec, root: Path, command: str) -> None:
         async with open_cluster(wanted, state) as context:
             keep_assumed(context, command)
 
-    if state.identity() is None or (wanted.tls.installed and needs_new_copy(state)):
+    if state.identity() is None or (wanted.tls.issuer.borrows_operator and needs_new_copy(state)):
         asyncio.run(fetch())
 
 
