@@ -293,7 +293,11 @@ class ClusterLock:
         them."""
         gone = [name for name in sorted({*missing, *self._without}) if name in self._voters]
         if self._voters and not self._voters & set(missing):
-            return f"\n{', '.join(missing)} did not join the cluster yet, and can also be removed from the cluster file."
+            return Remedy(
+                f"\n{', '.join(missing)} did not join the cluster yet, and can also be removed from the cluster file.",
+                "Or give each one another host:",
+                Command("member replace {} --host HOST", missing[0]),
+            )
         if not gone or len(self._voters) - len(gone) > len(self._voters) // 2:
             return ""
         return Remedy(

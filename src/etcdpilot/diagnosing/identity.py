@@ -148,7 +148,7 @@ def recovering(evidence: ClusterEvidence) -> Remedy | Command:
     if evidence.managed:
         return Command("recover quorum")
     return "save a backup of what is left, and restore a new cluster from it: " + Command(
-        "backup save"
+        "backup save FILE"
     )
 
 
