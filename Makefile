@@ -56,7 +56,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
-FAULTS := faults-tests faults-tests-hosts faults-changes faults-locks faults-sequences faults-sequences-hosts
+FAULTS := faults-tests faults-tests-hosts faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
 SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
@@ -74,6 +74,9 @@ faults-changes: $(STAMP) lab
 
 faults-locks: $(STAMP) lab
 	@$(BIN)/python lab/locks --runs 1000
+
+faults-simulation: $(STAMP)
+	@$(BIN)/python lab/simulate --seed $(SEED) --runs 20000
 
 faults-sequences: $(STAMP) lab
 	@$(BIN)/python lab/sequences --seed $(SEED) --runs 100

@@ -32,7 +32,7 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 
 HERE = Path(__file__).parent
 HOSTS = HERE / "hosts"
-WITHOUT_PROGRAMS = (HERE / "unit", HERE / "scenarios")
+WITHOUT_PROGRAMS = (HERE / "unit", HERE / "scenarios", HERE / "simulation")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

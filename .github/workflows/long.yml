@@ -19,6 +19,7 @@ jobs:
           - faults-changes SHARE=2/3
           - faults-changes SHARE=3/3
           - faults-locks
+          - faults-simulation
           - faults-sequences
           - faults-sequences-hosts
     runs-on: ubuntu-latest

@@ -1,0 +1,212 @@
+"""What each drawn action means in the present state: a command line, an edit, or a fault."""
+
+import shutil
+
+from tests.simulation.drawing import EDITS, FAULTS
+from tests.simulation.site import AUTH, NAMES
+from tests.simulation.variants import RELEASES
+
+DAY = 86400
+GARBAGE = 600 << 20
+FULL = 2 << 30
+
+
+def one_of(choices, pick):
+    return choices[pick % len(choices)]
+
+
+def prepare(user, action):
+    """Carry out a fault or an edit. Returns the command to type, or None."""
+    if action.name in FAULTS:
+        fault(user, action.name, action.pick)
+        return None
+    if action.name in EDITS:
+        return edit(user, action.name.split()[1], action.pick) and "apply"
+    arguments = arguments_of(user, action.name, action.pick)
+    return None if arguments is None else f"{action.name} {arguments}"
+
+
+def new_name(user):
+    taken = {each["name"] for each in user.members}
+    return next(name for name in NAMES if name not in taken)
+
+
+def arguments_of(user, command, pick):
+    """None if the command makes no sense now."""
+    site, members, spare = user.site, user.members, user.spare_hosts()
+    name, option = one_of(members, pick)["name"], pick // 15  # the latter is 0 to 3
+    is_external = site.variant.origin == "external"
+    match command:
+        case "member add":
+            return f"{new_name(user)} {spare[0]}"
+        case "member remove" | "member move-leader":
+            return name
+        case "member replace":
+            return f"{name} --host {spare[0]}" if option % 2 else name
+        case "member update":
+            return f"{name} --host {spare[0] if option == 3 else one_of(members, pick)['host']}"
+        case "migrate":
+            staying = [each["host"] for each in members[:option]]
+            return " ".join(f"--to {host}" for host in (*staying, *spare)[:3])
+        case "restart":
+            return f"--member {name}" if option == 3 else ""
+        case "upgrade":
+            return upgrade_to(user, pick)
+        case "defrag":
+            return "--all" if option % 2 else ""
+        case "backup save":
+            return f"{user.world.number()}.db" if is_external else ""
+        case "backup prune":
+            return "--keep-last 1"
+        case "backup schedule":
+            return "--remove" if option == 3 else "daily --on-members"
+        case "restore":
+            return "latest"
+        case "recover quorum":
+            lost = (each for each in members if not user.world.machines[each["host"]].is_on)
+            return " ".join(f"--lost {each['name']}" for each in lost)
+        case "pki rotate-ca":
+            return "--until trusted" if option == 3 else ""
+        case "pki rescue":
+            return "--new-ca" if option % 2 else ""
+        case "pki client":
+            return f"web --out {site.home}/client-{user.world.number()}"
+        case "state export":
+            user.export = site.home / f"{user.world.number()}.state"
+            return str(user.export)
+        case "state import":
+            if user.export is None or not user.export.exists():
+                user.type(f"state export {arguments_of(user, 'state export', 0)}")
+            return str(user.export) if user.export.exists() and lose_state(user) else None
+        case "state take-over":
+            if option:
+                user.type("backup save")
+            return lose_state(user) and f"--key {site.home}/recovery.key"
+    return ""
+
+
+def upgrade_to(user, pick):
+    """Downgrades to another line are not simulated."""
+    machines = user.world.machines.values()
+    line = max(
+        (data.store.line for each in machines for data in each.data.values() if data),
+        default=(3, 6),
+    )
+    release = one_of(RELEASES[2:] if line >= (3, 6) else RELEASES, pick)
+    return f"{release} --etcd-dir {user.site.binaries(release)}"
+
+
+def lose_state(user):
+    user.say("goes on with the same cluster file on another machine, without the state directory")
+    user.notes.add("state lost")
+    if user.world.is_paused:
+        user.notes.add("state lost while paused")
+    shutil.rmtree(user.site.state, ignore_errors=True)
+    return True
+
+
+def edit(user, subject, pick):
+    """Returns True, or None if the cluster has no such thing."""
+    site = user.site
+    with site.editing() as document:
+        members = document["members"]
+        match subject:
+            case "option":
+                document["etcd"].setdefault("options", {})["max-txn-ops"] = 200 + pick
+                what = f"sets max-txn-ops to {200 + pick}"
+            case "tls" if site.variant.tls != "given" and site.variant.origin == "built":
+                tls = document.setdefault("tls", {})
+                tls["mode"] = "mutual" if tls.get("mode") == "off" else "off"
+                what = f"sets tls.mode to {tls['mode']}"
+            case "auth":
+                auth = document.get("auth", {"enabled": False})
+                document["auth"] = AUTH | {"enabled": not auth.get("enabled", True)}
+                what = f"sets auth.enabled to {document['auth']['enabled']}"
+            case "password" if (
+                path := site.state / "passwords" / one_of(("root", "web"), pick)
+            ).exists():
+                path.write_text(f"changed-by-hand-{pick}\n")
+                what = f"writes a new password into passwords/{path.name}"
+            case "members" if pick % 2 and len(members) > 1:
+                what = f"deletes {members.pop(pick % len(members))['name']} from the cluster file"
+            case "members":
+                members.append({"name": new_name(user), "host": user.spare_hosts()[0]})
+                what = f"adds {members[-1]['name']} on {members[-1]['host']} to the cluster file"
+            case "data":
+                path = f"/srv/etcd{pick % 2}"
+                document.setdefault("hosts", {}).setdefault("paths", {})["data"] = path
+                what = f"sets hosts.paths.data to {path}"
+            case "certificates" if "given" in document.get("tls", {}):
+                site.issue_certificates()
+                what = "replaces the given certificates"
+            case _:
+                return None
+    user.say(what)
+    return True
+
+
+def fault(user, name, pick):
+    world, member = user.world, one_of(user.members, pick)
+    machine, who = world.machines[member["host"]], f"{member['name']} ({member['host']})"
+    match name:
+        case "stop" | "wipe":
+            user.say(f"{who} {'is stopped' if name == 'stop' else 'loses its data'}")
+            for service in machine.services.values():
+                world.stop(service)
+                # A unit without a guard would start an empty member, which is not our doing.
+                service.is_enabled &= (
+                    name == "stop"
+                    or machine.unit("etcd") is None
+                    or bool(machine.unit("etcd").guard)
+                )
+            if name == "wipe":
+                machine.data = {path: data for path, data in machine.data.items() if "." in path}
+        case "lose":
+            user.say(f"the host of {who} is lost")
+            world.power_off(machine)
+        case "reboot" if machine.is_on:
+            user.say(f"the host of {who} reboots")
+            world.power_off(machine)
+            world.settle()
+            world.boot(machine)
+        case "return":
+            bring_back(
+                user, [each for each in world.machines.values() if not each.is_on][: 1 + pick % 3]
+            )
+        case "grow" if world.leader:
+            user.say("the databases have much free space")
+            for process in (world.leader, *world.leader.peers):
+                process.data.size += GARBAGE
+        case "fill" if world.leader:
+            user.say("the database is full of old revisions")
+            world.leader.data.store = world.leader.store.next(old_bytes=FULL, is_full=True)
+        case "wait":
+            days = one_of((0.05, 1, 300, 400), pick)
+            user.say(f"{days} days pass")
+            world.pass_time(days * DAY)
+    world.settle()
+    user.check_promises()
+
+
+def bring_back(user, machines):
+    for machine in machines:
+        user.say(f"{machine.address} returns, with the data that it had")
+        user.world.boot(machine)
+
+
+def end_faults(user, *, hosts_return):
+    """The user also does what etcdpilot cannot: renew given certificates, and start the members
+    of an external cluster."""
+    world, variant = user.world, user.site.variant
+    if hosts_return:
+        bring_back(user, [each for each in world.machines.values() if not each.is_on])
+    if variant.tls == "given" and world.seconds > 300 * DAY:
+        user.say("replaces the given certificates")
+        user.site.issue_certificates()
+    if variant.origin == "external":
+        for machine in world.machines.values():
+            if machine.is_on and any(machine.data.values()):
+                world.start(machine.service("etcd"))
+    world.pass_time(60)
+    world.settle()
+    user.say("nothing fails any more")

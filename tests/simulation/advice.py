@@ -1,0 +1,77 @@
+"""Finds the commands that an output suggests, and checks them with the real command line."""
+
+import re
+import shlex
+from pathlib import Path
+
+import click
+
+from etcdpilot.cli.main import VERBS, main
+
+# A command ends its line, or stands between backticks. Two spaces separate it from a remark.
+SUGGESTED = re.compile(rf"(?:^ +|: +|`)etcdpilot ((?:{'|'.join(VERBS)})\b[^`\n]*?)(?=`|  |$)", re.M)
+SHELL = re.compile(r" [>|] .*")
+PLACEHOLDER = re.compile(r"[A-Z][A-Z-]+|.*…")
+
+
+def suggestions(text, *, complete=False):
+    """The words of each, in the order of the text. `complete`: without those between backticks,
+    which may only name a command."""
+    found = (
+        each
+        for each in SUGGESTED.finditer(re.sub(r" \\\n +", " ", text))
+        if not (complete and each[0][0] == "`")
+    )
+    return list(dict.fromkeys(tuple(shlex.split(SHELL.sub("", each[1]))) for each in found))
+
+
+def parse(words):
+    """The name of the command, and its options. Raises what click raises."""
+    command, context, rest, names, options = main, None, list(words), [], {}
+    while isinstance(command, click.Group):
+        context = click.Context(command, parent=context, obj={})
+        given, rest, _ = command.make_parser(context).parse_args(rest)
+        options |= given
+        name, command, rest = command.resolve_command(context, rest or [""])
+        names.append(name)
+    context = click.Context(command, parent=context, obj={})
+    given, _, _ = command.make_parser(context).parse_args(list(rest))
+    options |= given
+    if not any(map(PLACEHOLDER.fullmatch, rest)):
+        command.make_context(names[-1], rest, parent=context.parent)
+    accepted = {each.name for each in command.params}
+    return (
+        " ".join(names),
+        {name: each for name, each in options.items() if isinstance(each, str)},
+        accepted,
+    )
+
+
+def why_unusable(words, typed):
+    """Empty if the suggestion parses, and selects the same cluster as the typed command."""
+    try:
+        _, options, accepted = parse(words)
+    except click.exceptions.Exit:  # --help
+        return ""
+    except click.ClickException as error:
+        return f"does not parse: {error.format_message()}"
+    expected = parse(typed)[1]
+    if "endpoints" in options and "endpoints" not in expected:  # an example for clients
+        return ""
+    for option in {"file", "state", "endpoints"} & accepted:
+        own, theirs = (
+            each.get(option) and Path(each[option]).absolute() for each in (options, expected)
+        )
+        if own != theirs and not PLACEHOLDER.fullmatch(options.get(option, "")):
+            return f"selects another cluster: its {option} is {options.get(option)}"
+    return ""
+
+
+def all_commands(group=main, prefix=""):
+    context = click.Context(group)
+    for name in group.list_commands(context):
+        command = group.get_command(context, name)
+        if isinstance(command, click.Group):
+            yield from all_commands(command, f"{prefix}{name} ")
+        else:
+            yield prefix + name

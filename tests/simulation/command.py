@@ -1,0 +1,93 @@
+"""The program `lab/simulate`: runs many sequences on several processes, and counts."""
+
+import argparse
+import multiprocessing
+import os
+import time
+from collections import Counter, defaultdict
+from concurrent.futures import ProcessPoolExecutor
+
+from tests.simulation.drawing import draw
+from tests.simulation.sequence import FAILED, live, shrink, story
+from tests.simulation.site import open_site
+
+
+def asked():
+    parser = argparse.ArgumentParser(
+        description="Runs random sequences of commands and faults on simulated hosts."
+    )
+    parser.add_argument("--seed", type=int, default=1, help="of the first sequence")
+    parser.add_argument("--runs", type=int, default=1000, help="with 1, its transcript is printed")
+    parser.add_argument("--processes", type=int, default=os.cpu_count())
+    parser.add_argument(
+        "--shrink", type=int, default=5, metavar="N", help="shrink and print N kinds of failure"
+    )
+    return parser.parse_args()
+
+
+def run_share(seeds):
+    """Returns counts, the seeds of each kind of failure, and the processor time."""
+    counts, failures, began = Counter(), defaultdict(list), time.process_time()
+    with open_site() as site:
+        for seed in seeds:
+            sequence = draw(seed)
+            run = live(site, sequence)
+            counts.update(("variant", trait) for trait in sequence.variant.traits)
+            counts.update({("command", *key): number for key, number in run.counts.items()})
+            counts["ending", run.ending] += 1
+            if run.ending == FAILED:
+                failures[run.kind].append(seed)
+    return counts, failures, time.process_time() - began
+
+
+def shrunk_story(seed):
+    with open_site() as site:
+        sequence = draw(seed)
+        run = live(site, sequence)
+        if run.ending == FAILED:
+            sequence, run = shrink(site, sequence, run)
+        return f"{story(seed, sequence, run)}\nending: {run.ending}", run.ending
+
+
+def print_counts(counts):
+    for title in ("variant", "command", "ending"):
+        rows = defaultdict(dict)
+        for (kind, name, *detail), number in sorted(counts.items()):
+            if kind == title:
+                rows[name]["".join(detail)] = number
+        print(f"\n{title}s")
+        for name, numbers in rows.items():
+            details = ", ".join(
+                f"{detail}: {number}" for detail, number in numbers.items() if detail
+            )
+            print(f"{sum(numbers.values()):>8}  {name:<28}{details}".rstrip())
+
+
+def command(options):
+    """Returns the exit code."""
+    if options.runs == 1:
+        text, ending = shrunk_story(options.seed)
+        print(text)
+        return int(ending == FAILED)
+    seeds = range(options.seed, options.seed + options.runs)
+    counts, failures, seconds = Counter(), defaultdict(list), 0.0
+    with ProcessPoolExecutor(options.processes, multiprocessing.get_context("spawn")) as pool:
+        shares = [seeds[first :: options.processes] for first in range(options.processes)]
+        for own_counts, own_failures, own_seconds in pool.map(run_share, shares):
+            counts += own_counts
+            seconds += own_seconds
+            for kind, failed in own_failures.items():
+                failures[kind] += failed
+        kinds = sorted(failures, key=lambda kind: -len(failures[kind]))
+        for text, _ in pool.map(
+            shrunk_story, [min(failures[kind]) for kind in kinds[: options.shrink]]
+        ):
+            print(text, end="\n\n", flush=True)
+    print_counts(counts)
+    for kind in kinds:
+        print(
+            f"\n{len(failures[kind]):>8}  {kind}\n          seeds {sorted(failures[kind])[:6]}",
+            end="",
+        )
+    print(f"\n{options.runs} sequences, {seconds / options.runs:.2f} s of processor time for each")
+    return int(bool(failures))

@@ -1,0 +1,61 @@
+"""Every command of etcdpilot: drawn, only looking, or left out for a reason."""
+
+# How often each is drawn. `actions.py` gives them their arguments.
+CHANGING = {
+    "apply": 3,
+    "up": 2,
+    "down": 2,
+    "restart": 3,
+    "upgrade": 4,
+    "member add": 5,
+    "member remove": 4,
+    "member replace": 5,
+    "member update": 1,
+    "member promote": 1,
+    "member move-leader": 1,
+    "migrate": 2,
+    "defrag": 1,
+    "backup save": 2,
+    "backup prune": 0.3,
+    "backup schedule": 1,
+    "restore": 3,
+    "recover quorum": 3,
+    "recover nospace": 1,
+    "pki renew": 1,
+    "pki rotate-ca": 3,
+    "pki rescue": 2,
+    "pki client": 0.5,
+    "upkeep run": 3,
+    "state export": 0.5,
+    "state import": 1,
+    "state take-over": 1,
+    "destroy": 1,
+}
+OF_EXTERNAL_CLUSTERS = (
+    *(name for name in CHANGING if name.startswith("member")),
+    *("defrag", "recover nospace", "backup save"),
+)
+# These announce that they stop the cluster.
+STOPPING = ("down", "destroy", "restore", "recover quorum", "pki rescue")
+
+# They write nothing, neither on hosts nor in the user's directory.
+LOOKING = (
+    *("status", "plan", "doctor", "health", "journal", "env", "member list", "pki status"),
+    *("backup list", "upkeep status"),
+)
+
+BEFORE_THE_FIRST_ACTION = ("adopt", "state new-key")
+LEFT_OUT = {
+    "it changes no cluster and no state directory": (
+        *("init", "explain", "schema", "completion", "version", "lint", "top", "monitor", "dns"),
+        *("backup show", "backup diff", "backup verify", "confd", "discovery"),
+        *("pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"),
+    ),
+    "it reads and writes keys like any client": ("kv", "ctl", "check perf"),
+    "it runs programs on this machine or measures real hosts": (
+        *("backup drill", "upkeep install", "check hosts"),
+    ),
+    "it serves a browser, and carries out the plans of drawn commands": ("dashboard",),
+    "the simulated members take no backups by their timers": ("backup collect",),
+    "no variant has `certificates: requested`": ("pki request", "pki import"),
+}

@@ -1,0 +1,86 @@
+"""Draws a sequence from a seed, and makes it simpler."""
+
+import random
+from dataclasses import dataclass, replace
+
+from tests.simulation.commands import CHANGING, LOOKING, OF_EXTERNAL_CLUSTERS
+from tests.simulation.variants import Variant, draw_variant
+
+# Each is followed by `apply`.
+EDITS = {
+    "edit option": 3,
+    "edit tls": 2,
+    "edit auth": 1,
+    "edit password": 0.5,
+    "edit members": 1,
+    "edit data": 0.5,
+    "edit certificates": 0.5,
+}
+FAULTS = {
+    "stop": 3,
+    "wipe": 3,
+    "lose": 4,
+    "return": 3,
+    "reboot": 1,
+    "grow": 1,
+    "fill": 1,
+    "wait": 2,
+}
+
+
+@dataclass(frozen=True)
+class Action:
+    """`pick` chooses among the members, hosts or options that there are when its turn comes.
+    `killed_at` counts the moments before and after each change. If the command does not succeed,
+    the user may `repeat` it, or follow its `advice`."""
+
+    name: str
+    pick: int = 0
+    killed_at: int = 0
+    then: str = ""
+
+
+@dataclass(frozen=True)
+class Sequence:
+    variant: Variant
+    actions: tuple[Action, ...]
+    hosts_return: bool = True  # at the end; otherwise lost ones are gone for good
+
+
+def draw(seed):
+    chance = random.Random(seed)
+    variant = draw_variant(chance)
+    weights = CHANGING | EDITS | dict.fromkeys(LOOKING, 0.5)
+    if variant.origin == "external":
+        weights = {name: weights[name] for name in (*OF_EXTERNAL_CLUSTERS, "status", "doctor")}
+    actions = []
+    for _ in range(chance.randint(1, 5)):
+        while chance.random() < 0.35:
+            actions.append(Action(weighted(chance, FAULTS), chance.randrange(60)))
+        # Short commands have a few moments, a rotation has hundreds.
+        killed_at = int(2 ** chance.uniform(1, 7.5)) if chance.random() < 0.55 else 0
+        then = chance.choice(("", "", "repeat", "advice"))
+        actions.append(Action(weighted(chance, weights), chance.randrange(60), killed_at, then))
+    return Sequence(variant, tuple(actions), chance.random() < 0.7)
+
+
+def weighted(chance, weights):
+    return chance.choices(list(weights), list(weights.values()))[0]
+
+
+def simpler(sequence):
+    """Sequences with one thing less."""
+    actions, plain = sequence.actions, Variant()
+    for place in range(len(actions)):
+        yield replace(sequence, actions=actions[:place] + actions[place + 1 :])
+    if sequence.variant.origin != "external":
+        for name, value in vars(plain).items():
+            if getattr(sequence.variant, name) != value:
+                yield replace(sequence, variant=replace(sequence.variant, **{name: value}))
+    if not sequence.hosts_return:
+        yield replace(sequence, hosts_return=True)
+    for place, action in enumerate(actions):
+        for name, value in (("killed_at", 0), ("then", ""), ("pick", 0)):
+            if getattr(action, name) != value:
+                easier = replace(action, **{name: value})
+                yield replace(sequence, actions=(*actions[:place], easier, *actions[place + 1 :]))

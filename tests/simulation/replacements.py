@@ -1,0 +1,155 @@
+"""All that is not real while a sequence runs. Each name is replaced wherever it was imported."""
+
+import asyncio
+import os
+import random
+import secrets
+import socket
+import subprocess
+import sys
+import threading
+import time
+from contextlib import asynccontextmanager, contextmanager
+from functools import cache
+from importlib import import_module
+from pkgutil import walk_packages
+from types import SimpleNamespace
+
+import pytest
+import time_machine
+from cryptography.hazmat.primitives.kdf import scrypt
+
+import etcdpilot
+from etcdpilot.applying import asking, replaying
+from etcdpilot.etcd import connections, fast_stream, v2_api
+from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
+from etcdpilot.model.survivors import LogEnd
+from etcdpilot.model.versions import Version
+from etcdpilot.observing import clock, consumers, handshake, listeners
+from etcdpilot.releases import local_binaries
+from etcdpilot.workflows import backups
+from tests.simulation.world.connection import MemoryConnection
+from tests.simulation.world.host import MemoryHost, NotSimulated
+from tests.simulation.world.network import Network
+from tests.simulation.world.patroni import PatroniHost
+from tests.simulation.world.time import EPOCH, InlineThread, VirtualLoop
+
+LONGEST_PAUSE = 8.0
+
+
+class Stage:
+    """Connects the replaced names with the world of the present sequence."""
+
+    def __init__(self, traveller):
+        self.traveller = traveller
+
+    def enter(self, world, seed):
+        self.world, self.network, self.chance = world, Network(world), random.Random(seed)
+        self.set_wall_clock()
+
+    def set_wall_clock(self):
+        self.traveller.move_to(self.world.now)
+
+    def run(self, coroutine):
+        with asyncio.Runner(loop_factory=lambda: VirtualLoop(self.world)) as runner:
+            return runner.run(self.world.controller.supervise(coroutine))
+
+    async def sleep(self, seconds):
+        """While nothing changes, a wait polls less and less often."""
+        idle = self.world.seconds - self.world.changed_at
+        await asyncio.sleep(max(seconds, min(idle, LONGEST_PAUSE)))
+
+    @asynccontextmanager
+    async def open_consumer(self, consumer):
+        yield PatroniHost(self.network, consumer)
+
+
+def of_etcdpilot(stage):
+    """What etcdpilot has, and what takes its place."""
+
+    async def apply_log(copy, etcd):
+        return replaying.progress_of(copy / "member/snap/db")
+
+    return {
+        ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),
+        connections.Connection: lambda *given: MemoryConnection(stage.network, *given),
+        consumer_host.open_consumer: stage.open_consumer,
+        handshake.shake_hands: lambda *given, **more: stage.network.shake_hands(*given, **more),
+        handshake.served_chain: lambda *given: stage.network.served_chain(*given),
+        listeners.certificate_end: lambda *given: stage.network.certificate_end(*given),
+        # A simulated database contains its whole log, and a binary is a text with its release.
+        replaying.apply_log: apply_log,
+        wal_extent.log_end: lambda wal: LogEnd(
+            *replaying.progress_of(wal.parent / "snap/db"), True
+        ),
+        local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
+        install.hash_in_advance: lambda directory: None,
+        v2_api.is_served: lambda connection: asyncio.sleep(0, False),
+        # No program runs on the machine of the user.
+        backups.restore_as_test: lambda *_: asyncio.sleep(
+            0, SimpleNamespace(holds=True, seconds=0)
+        ),
+        consumers.files_here: lambda: iter(()),
+        consumers.is_here: lambda host: False,
+    }
+
+
+def on_network(stage, kind):
+    return lambda self, *given: kind.__init__(self, stage.network, *given)
+
+
+def of_others(stage):
+    """The owner, its attribute, and what takes its place."""
+    threads = SimpleNamespace(Thread=InlineThread, Semaphore=threading.Semaphore)
+    real_scrypt = scrypt.Scrypt
+
+    def forbidden(*given, **_):
+        raise NotSimulated(f"a real socket or process: {given}")
+
+    return (
+        (asyncio, "run", stage.run),
+        (
+            asyncio,
+            "open_connection",
+            lambda *given, **more: stage.network.open_connection(*given, **more),
+        ),
+        (clock.SystemClock, "sleep", lambda _, seconds: stage.sleep(seconds)),
+        (time, "monotonic", lambda: stage.world.seconds),
+        (time, "clock_gettime", lambda _: stage.world.seconds),
+        (asking, "threading", threads),
+        (fast_stream, "threading", threads),
+        (secrets, "token_bytes", lambda count: stage.chance.randbytes(count)),
+        (scrypt, "Scrypt", lambda **given: real_scrypt(**given | {"n": 2})),
+        # A command can also be killed between two writes to its own files.
+        (os, "fsync", lambda _: stage.world.controller.moment()),
+        (os, "fdatasync", lambda _: stage.world.controller.moment()),
+        (socket.socket, "__init__", forbidden),
+        (socket, "getaddrinfo", forbidden),
+        (subprocess.Popen, "__init__", forbidden),
+    )
+
+
+@cache
+def all_modules():
+    """Imported before anything is replaced, so that none keeps a replacement afterwards."""
+    optional = ("etcdpilot.__main__", "etcdpilot.testing", "etcdpilot.features", "etcdpilot.libs")
+    for module in walk_packages(etcdpilot.__path__, "etcdpilot."):
+        if not module.name.startswith(optional):
+            import_module(module.name)
+    import_module("etcdpilot.features.cfssl.command")
+    return [module for name, module in sys.modules.items() if name.startswith("etcdpilot")]
+
+
+@contextmanager
+def simulated():
+    modules = all_modules()
+    with time_machine.travel(EPOCH, tick=False) as traveller, pytest.MonkeyPatch.context() as patch:
+        stage = Stage(traveller)
+        replaced = {id(real): stand_in for real, stand_in in of_etcdpilot(stage).items()}
+        for module in modules:
+            for name, value in list(vars(module).items()):
+                if id(value) in replaced:
+                    patch.setattr(module, name, replaced[id(value)])
+        for owner, name, stand_in in of_others(stage):
+            patch.setattr(owner, name, stand_in)
+        yield stage

@@ -1,0 +1,134 @@
+"""Lives through a sequence, and then follows etcdpilot's advice until the cluster is healthy."""
+
+import re
+from collections import Counter
+from dataclasses import dataclass
+
+from tests.simulation import actions, advice
+from tests.simulation.commands import CHANGING, LOOKING
+from tests.simulation.drawing import simpler
+from tests.simulation.endings import EXCLUSIONS, QUESTIONS
+from tests.simulation.health import why_unhealthy
+from tests.simulation.user import Failure, User
+
+MOST_COMMANDS = 25  # of the advice, at the end
+HEALTHY, FAILED = "healthy", "FAILED"
+ERROR = re.compile(r"^✗ (.*)", re.M)
+VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
+
+
+class DeadEnd(Failure):
+    """No advice is left that was not tried."""
+
+
+@dataclass(frozen=True)
+class Run:
+    ending: str  # HEALTHY, FAILED, or the code of a question or an exclusion
+    problem: str
+    transcript: str
+    counts: Counter
+
+    @property
+    def kind(self):
+        """The same for failures that probably have the same cause."""
+        return VARYING.sub("N", self.problem)
+
+
+def live(site, sequence, exclusions=EXCLUSIONS):
+    site.begin(sequence.variant, 1)
+    user, ending, problem = User(site), HEALTHY, ""
+    try:
+        for action in sequence.actions:
+            act(user, action)
+        settle(user, hosts_return=sequence.hosts_return)
+    except Failure as failure:
+        problem = str(failure)
+        allowed = (*QUESTIONS, *exclusions) if isinstance(failure, DeadEnd) else exclusions
+        ending = next((each.code for each in allowed if each.applies(user, problem)), FAILED)
+    transcript = "\n".join(user.transcript).replace(str(site.root), "")
+    return Run(ending, problem, transcript, user.counts)
+
+
+def act(user, action):
+    command = actions.prepare(user, action)
+    if command is None:
+        return
+    result = user.type(command, action.killed_at)
+    if result.code and action.then == "repeat":
+        user.type_literally(result.words)
+    elif result.code > 0 and action.then == "advice":
+        for words in followable(user, result)[:1]:
+            user.type_literally(words)
+
+
+def followable(user, result):
+    """The suggestions, as printed. The user only fills in a spare host, or the newest backup."""
+    host = user.spare_hosts()[0]
+    filled = [
+        ("restore", "latest", *words[2:])
+        if words[:2] == ("restore", "FILE")
+        else tuple(host if word == "HOST" else word for word in words)
+        for words in advice.suggestions(result.text, complete=True)
+    ]
+    complete = [words for words in filled if not any(map(advice.PLACEHOLDER.fullmatch, words))]
+    return [words for words in complete if advice.parse(words)[0] in (*CHANGING, *LOOKING)]
+
+
+def settle(user, *, hosts_return=True):
+    """Nothing fails any more. The user types `apply`, and then what the outputs suggest: the first
+    suggestion of the last output that was not tried since the cluster last changed."""
+    site = user.site
+    actions.end_faults(user, hosts_return=hosts_return)
+    is_external = site.variant.origin == "external"
+    first = [
+        (name, *site.selection) for name in (("doctor",) if is_external else ("apply", "doctor"))
+    ]
+    waiting, tried, begun = list(first), set(), len(user.results)
+    while waiting and len(user.results) - begun < MOST_COMMANDS:
+        words, before = waiting.pop(0), progress(user)
+        if (words, before) in tried:
+            continue
+        tried.add((words, before))
+        result = user.type_literally(words)
+        is_done = words == first[0] and result.code in (0, 1) and not why_unhealthy(user)
+        if is_done and (is_external or user.type("plan --exit-code").code == 0):
+            return
+        suggested = followable(user, result) if result.code or words == first[-1] else []
+        waiting = [*suggested, *(waiting if progress(user) == before else first)]
+    errors = [
+        error
+        for each in user.results[begun:]
+        if each.words == first[0]
+        for error in ERROR.findall(each.text)
+    ]
+    raise DeadEnd(
+        f"The advice leads nowhere: {why_unhealthy(user) or 'etcdpilot is not content'}. {errors[-1] if errors else ''}"
+    )
+
+
+def progress(user):
+    """Stays the same if a command achieves nothing."""
+    world = user.world
+    return (
+        user.site.file.read_text(),
+        tuple(
+            (each.pid, each.store.is_full, *each.store.members.values()) for each in world.processes
+        ),
+        tuple(
+            (*each.data, *(file.content for file in each.files.values()))
+            for each in world.machines.values()
+        ),
+    )
+
+
+def shrink(site, sequence, run):
+    """The simplest sequence that fails in the same way, and its run."""
+    for candidate in simpler(sequence):
+        again = live(site, candidate)
+        if (again.ending, again.kind) == (run.ending, run.kind):
+            return shrink(site, candidate, again)
+    return sequence, run
+
+
+def story(seed, sequence, run):
+    return f"seed {seed}: {run.problem}\n{sequence}\n\n{run.transcript}\n"

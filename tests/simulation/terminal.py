@@ -1,0 +1,94 @@
+"""Types a command into the real command line, in this process, and kills it at a given moment."""
+
+import asyncio
+import contextvars
+import io
+import os
+import sys
+from contextlib import redirect_stderr, redirect_stdout
+from dataclasses import dataclass
+
+from etcdpilot.cli.main import run_command
+from tests.simulation import folder
+from tests.simulation.world.world import Controller
+
+KILLED = -9
+CLUSTER = "prod"
+
+
+@dataclass(frozen=True)
+class Result:
+    words: tuple[str, ...]
+    code: int
+    text: str  # stdout and stderr
+
+
+class Keyboard:
+    """The user agrees to every question."""
+
+    def __init__(self, screen):
+        self.screen = screen
+
+    def isatty(self):
+        return True
+
+    def readline(self):
+        question = self.screen.getvalue().rpartition("\n")[2]
+        answer = CLUSTER if "name of the cluster" in question else "y"
+        self.screen.write(f"{answer}\n")
+        return f"{answer}\n"
+
+
+class Screen(io.StringIO):
+    encoding = "utf-8"
+
+
+class Command(Controller):
+    """A killed process cannot clean up, but this one does. So the world ignores it from the moment
+    of its death, and its files are put back as they were then."""
+
+    def __init__(self, stage, home, killed_at):
+        self.stage, self.home, self.moments_left = stage, home, killed_at
+        self.screen, self.task = Screen(), None
+
+    def moment(self):
+        self.moments_left -= 1
+        if self.moments_left == 0:
+            self.is_dead = True
+            self.last_files, self.last_text = folder.copy_of(self.home), self.screen.getvalue()
+            if self.task is not None:
+                self.task.cancel()
+
+    def time_moved(self):
+        self.stage.set_wall_clock()
+
+    async def supervise(self, coroutine):
+        """Each `asyncio.run` of the command goes through this."""
+        if self.is_dead:
+            coroutine.close()
+            raise asyncio.CancelledError
+        self.task = asyncio.current_task()
+        try:
+            return await coroutine
+        finally:
+            self.task = None
+
+    def run(self, words):
+        world, before = self.stage.world, (sys.argv, sys.stdin)
+        sys.argv, sys.stdin = ["etcdpilot", *words], Keyboard(self.screen)
+        world.controller, world.changed_at = self, world.seconds
+        self.stage.set_wall_clock()
+        try:
+            with redirect_stdout(self.screen), redirect_stderr(self.screen):
+                code = contextvars.Context().run(run_command)
+        except asyncio.CancelledError:
+            if not self.is_dead:
+                raise
+        finally:
+            (sys.argv, sys.stdin), world.controller = before, Controller()
+        if not self.is_dead:
+            return Result(words, code, self.screen.getvalue())
+        directory = os.getcwd()
+        folder.put_back(self.home, self.last_files)
+        os.chdir(directory)
+        return Result(words, KILLED, self.last_text)

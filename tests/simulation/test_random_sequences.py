@@ -1,0 +1,24 @@
+"""A sample of the random sequences, always the same. `lab/simulate` runs more."""
+
+import pytest
+
+from tests.extent import QUICK
+from tests.simulation import advice, commands
+from tests.simulation.drawing import draw
+from tests.simulation.sequence import FAILED, live, shrink, story
+
+SEEDS = range(1, 21 if QUICK else 101)
+
+
+def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(site):
+    for seed in SEEDS:
+        run = live(site, draw(seed))
+        if run.ending == FAILED:
+            pytest.fail(story(seed, *shrink(site, draw(seed), run)), pytrace=False)
+
+
+def test_every_command_is_drawn_or_left_out_for_a_reason():
+    left_out = [name for names in commands.LEFT_OUT.values() for name in names]
+    known = {*commands.CHANGING, *commands.LOOKING, *commands.BEFORE_THE_FIRST_ACTION, *left_out}
+    real = {name if name in known else name.split()[0] for name in advice.all_commands()}
+    assert real == known

@@ -1,0 +1,153 @@
+"""A user who types commands. After each, what must hold for all commands is checked."""
+
+import re
+import shlex
+from collections import Counter
+
+from tests.simulation import advice, company, folder
+from tests.simulation.commands import LOOKING, STOPPING
+from tests.simulation.terminal import KILLED
+from tests.simulation.variants import HOSTS
+from tests.simulation.world.host import NotSimulated
+from tests.simulation.world.time import Endless
+
+INTERNAL_ERROR = 70
+LOCK_SECONDS = 31.0
+LOCKED = re.compile(r"^✗ Another etcdpilot|^✗ .*is locked", re.M)
+START_BY_HAND = re.compile(r"^Start etcd (\S+) on (\S+), with an empty data directory", re.M)
+
+
+class Failure(Exception):
+    """Its text says what is wrong, without names and numbers where possible."""
+
+
+class User:
+    def __init__(self, site):
+        self.site, self.world = site, site.world
+        self.transcript = []
+        self.results = []
+        self.counts = Counter()
+        self.notes = set()  # for `endings.py`: what has happened that a later issue is about
+        self.export = None  # the last `state export`, and the cluster at that time
+
+    def say(self, text):
+        self.transcript.append(f"# {text}")
+
+    def type(self, command, killed_at=0):
+        """With the options that select the cluster."""
+        return self.type_literally((*shlex.split(command), *self.site.selection), killed_at)
+
+    def type_literally(self, words, killed_at=0):
+        """Waits if the lock of a killed command is still there. Starts the members of an external
+        cluster when it is asked to."""
+        result = self.run(words, killed_at)
+        if result.code > 0 and LOCKED.search(result.text):
+            self.transcript[-2:] = ["# waits until the lock has expired"]
+            self.world.pass_time(LOCK_SECONDS)
+            result = self.run(words, killed_at)
+        if result.code == 0 and self.start_by_hand(result.text):
+            result = self.run(words, 0)
+        return result
+
+    def run(self, words, killed_at):
+        name = advice.parse(words)[0]
+        self.announce(name, words)
+        before = self.snapshot() if name in LOOKING else None
+        self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
+        try:
+            result = self.site.run(words, killed_at)
+        except (Endless, NotSimulated) as error:
+            raise Failure(f"`{name}`: {type(error).__name__}: {error}") from error
+        ending = "killed" if result.code == KILLED else f"exit {result.code}"
+        self.transcript.append(f"{result.text}[{ending}]")
+        self.results.append(result)
+        self.counts[name, ending] += 1
+        self.check(name, result)
+        if before is not None and (changed := before ^ self.snapshot()):
+            raise Failure(f"`{name}` only looks, and has changed {min(changed)[0]}")
+        return result
+
+    def announce(self, name, words):
+        """Tell the promises what the user agrees to with this command."""
+        promises = self.world.promises
+        promises.may_stop = name in STOPPING
+        promises.is_destroyed |= name == "destroy"
+        if name == "recover quorum":
+            promises.salvageable = (
+                0 if "--accept-data-loss" in words else self.writes_of_survivors(words)
+            )
+
+    def writes_of_survivors(self, words):
+        writes = 0
+        for member in self.members:
+            machine = self.world.machines[member["host"]]
+            for path, data in (
+                machine.data.items() if machine.is_on and member["name"] not in words else ()
+            ):
+                if data and "." not in path and data.cluster_id == self.world.promises.cluster_id:
+                    writes |= data.store.writes
+        return writes
+
+    def snapshot(self):
+        return {
+            *folder.fingerprint(self.site.home),
+            ("the hosts or the cluster", self.world.changes),
+        }
+
+    def check(self, name, result):
+        self.check_promises()
+        if result.code == INTERNAL_ERROR:
+            path = re.search(r"traceback is in (\S+);", result.text)[1]
+            with open(path) as file:
+                lines = file.read().splitlines()
+            self.transcript += lines[-12:]
+            raise Failure(f"`{name}` ends with a traceback: {lines[-1]}")
+        for words in advice.suggestions(result.text, complete=True):
+            if why := advice.why_unusable(words, result.words):
+                raise Failure(f"The suggestion `{shlex.join(words[:2])}` of `{name}` {why}")
+
+    def check_promises(self):
+        if self.world.promises.broken:
+            raise Failure(self.world.promises.broken[0])
+
+    def start_by_hand(self, text):
+        asked = START_BY_HAND.search(text)
+        if asked is None or not self.world.machines[asked[2]].is_on:
+            return False
+        self.say(f"starts etcd on {asked[2]} with these options")
+        options = dict(re.findall(r"^    --([a-z-]+)=([^…\s]+)$", text, re.M))
+        company.run_by_hand(self.world, asked[2], asked[1], options)
+        self.world.settle()
+        return True
+
+    # ---- what the user knows ----
+
+    @property
+    def members(self):
+        """Those of the cluster file; of an external cluster, those that were last in it."""
+        if self.site.variant.origin != "external":
+            return self.site.read()["members"]
+        stores = (
+            data.store
+            for each in self.world.machines.values()
+            for data in each.data.values()
+            if data
+        )
+        newest = max(stores, key=lambda store: store.position, default=None)
+        if newest is None:
+            return [{"name": name, "host": host} for name, host in self.site.first_members.items()]
+        return [
+            {
+                "name": each.name or f"{each.id:x}",
+                "host": each.peer_urls[0].split("/")[2].partition(":")[0],
+            }
+            for each in newest.members.values()
+        ]
+
+    def spare_hosts(self):
+        """Those that were never used come first."""
+        taken = {each["host"] for each in self.members}
+        free = [
+            host for host in HOSTS[:-1] if host not in taken and self.world.machines[host].is_on
+        ]
+        return sorted(free, key=lambda host: bool(self.world.machines[host].files))

@@ -1,0 +1,45 @@
+"""The kinds of cluster with which a sequence can begin, and how the user selects it."""
+
+from dataclasses import dataclass
+
+OLD, OLD_PATCHED, NEW, NEW_PATCHED = RELEASES = ("3.5.35", "3.5.36", "3.6.16", "3.6.17")
+HOSTS = tuple(f"192.0.2.{number}" for number in range(10, 30))
+PATRONI_HOST = "192.0.2.100"
+
+
+@dataclass(frozen=True)
+class Variant:
+    origin: str = "built"  # adopted: built by hand, then `adopt`; external: never adopted
+    tls: str = "own"  # off; given: the user provides the certificates
+    auth: bool = False
+    consumers: bool = False
+    members: int = 3
+    release: str = OLD
+    selection: str = "directory"  # -f; --state: with both options; --endpoints
+
+    @property
+    def traits(self):
+        extras = [name for name in ("auth", "consumers") if getattr(self, name)]
+        return [
+            self.origin,
+            f"tls {self.tls}",
+            *extras,
+            f"{self.members} members",
+            self.release,
+            f"selected by {self.selection}",
+        ]
+
+
+def draw_variant(chance):
+    origin = chance.choice(("built", "built", "built", "built", "adopted", "adopted", "external"))
+    is_external = origin == "external"
+    selections = ("--endpoints", "-f") if is_external else ("directory", "-f", "--state")
+    return Variant(
+        origin=origin,
+        tls=chance.choice(("own", "own", "off", "given") if not is_external else ("off", "given")),
+        auth=chance.random() < 0.3 and not is_external,
+        consumers=chance.random() < 0.25 and not is_external,
+        members=chance.choice((1, 3, 3, 3, 3, 5)),
+        release=chance.choice((OLD, OLD, NEW)),
+        selection=chance.choice(selections),
+    )

@@ -1,0 +1,1 @@
+"""The simulated world below etcdpilot: machines, systemd, etcd, the network and the time."""

@@ -1,0 +1,423 @@
+"""A simulated machine as etcdpilot's `Host`. Each method does what its shell script does."""
+
+import base64
+import hashlib
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from etcdpilot.drivers.systemd import SIZE
+from etcdpilot.hosts import v2_store
+from etcdpilot.hosts.connection_errors import unreachable
+from etcdpilot.hosts.interface import HostFacts
+from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
+from etcdpilot.hosts.shell import lock_lost_on
+from etcdpilot.hosts.survey import FoundEtcd
+from etcdpilot.libs.identifiers import cluster_id
+from etcdpilot.model import observation
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.files import FileObservation
+from tests.simulation.world import raft
+from tests.simulation.world.machine import UNITS, Data, File, Service, StartFailed, Unit
+
+GIB = 1 << 30
+KEPT = ".before-etcdpilot"
+
+
+class NotSimulated(BaseException):
+    """etcdpilot uses something that the simulation lacks. Not an Exception, which it would
+    catch."""
+
+
+class MemoryHost:
+    """Also stands for its own `Shell`."""
+
+    def __init__(self, network, name, login):
+        self.network, self.world, self.name, self.login = network, network.world, name, login
+        self.shell, self.lock = self, None
+
+    @property
+    def machine(self):
+        machine = self.world.machines.get(self.login.host)
+        if machine is None or not machine.is_on or self.world.controller.is_dead:
+            raise unreachable(self.name, self.login, OSError(113, "No route to host"))
+        return machine
+
+    @asynccontextmanager
+    async def changing(self, what, *, stops=False):
+        if self.lock is not None:
+            await self.lock.require()
+        self.world.controller.moment()
+        machine = self.machine
+        if self.lock is not None:
+            owner = machine.locks.get(self.lock.cluster, ("nobody",))[0]
+            if owner != self.lock.owner:
+                raise lock_lost_on(self.name, owner)
+        with self.world.change(f"{what} on {machine.address}", stops=stops):
+            yield machine
+
+    def failed(self, why):
+        return HostFailed(self.name, f"{self.name} ({self.login.host}) failed.", why=why)
+
+    # ---- the shell ----
+
+    async def open(self):
+        return self.machine
+
+    async def close(self):
+        pass
+
+    async def run(self, doing, script, *arguments, **_):
+        await self.open()
+        answers = {SIZE: b"0", v2_store.CHECK_AS_ROOT: b"none"}
+        if script not in answers:
+            raise NotSimulated(f"the script for {doing}")
+        return answers[script]
+
+    @asynccontextmanager
+    async def hold(self, doing, script, beside, etcd, *flags):
+        """The temporary etcd that listens before a member is added."""
+        machine = self.machine
+        try:
+            machine.trial = machine.new_process(Unit(etcd, flags, (), "", "root"), 0, 0.0)
+        except StartFailed as failure:
+            raise self.failed(str(failure)) from None
+        try:
+            yield
+        finally:
+            machine.trial = None
+
+    async def tunnel(self, host, port):
+        return self.network.tunnel(self.machine.address if host == "127.0.0.1" else host, port)
+
+    async def why_it_does_not_reach(self, host, port, seconds):
+        await self.open()
+        return "" if self.network.listener(host, port) else "Connection refused"
+
+    # ---- looking ----
+
+    async def look(self, question):
+        machine = self.machine
+        service = machine.services.get(question.unit) or Service()
+        directory, release = machine.binaries(question.etcd)
+        is_idle = service.process is None
+        return HostFacts(
+            machine=observation.Machine(
+                "amd64", "Linux", 255, 4, 8 * GIB, self.world.now, False, (), 100 * GIB,
+                f"{machine.address}-{machine.boots}", "xfs",
+            ),
+            files=files_on(machine, question.files, question.texts),
+            version=f"etcd Version: {release}" if release else "",
+            service=service_of(machine, question.unit, service),
+            process=None if is_idle else process_of(service.process),
+            data=data_at(machine, question.data),
+            busy_ports=tuple(
+                port for port in question.ports if is_idle and self.network.listener(machine.address, port)
+            ),
+            interface_addresses=(("eth0", machine.address),),
+            sources=(machine.address,) if question.peers else (),
+            etcds=tuple(
+                description(machine, name)
+                for name in machine.services
+                if (unit := machine.unit(name))
+                and (name != question.unit or question.marker not in unit.guard)
+            ),
+            installed=bool(release) and directory in machine.links.values() and question.etcd != f"{directory}/etcd",
+        )  # fmt: skip
+
+    async def survey(self):
+        return tuple(
+            FoundEtcd(
+                process_of(process), process.unit.user, name, process.options["data-dir"], False
+            )
+            for name, service in self.machine.services.items()
+            if (process := service.process)
+        )
+
+    async def architecture(self):
+        await self.open()
+        return "amd64"
+
+    async def require_of_root(self, *files):
+        await self.open()
+
+    async def require_space(self, before, path):
+        await self.open()
+
+    async def snapshots(self, directory):
+        await self.open()
+        return ()
+
+    async def fetch(self, path, into):
+        if path not in self.machine.files:
+            raise FileNotFoundError(path)
+        into(self.machine.read(path))
+
+    # ---- files and services ----
+
+    async def write(self, files, *, user, data=""):
+        if not files:
+            return
+        async with self.changing("writing files") as machine:
+            for file in files:
+                before = machine.read(file.path)
+                if (
+                    file.path.startswith(UNITS)
+                    and before
+                    and b"# Written by etcdpilot" not in before
+                ):
+                    machine.files[file.path + KEPT] = machine.files[file.path]
+                machine.files[file.path] = File(file.data, file.mode, file.owner, self.world.now)
+            if data:
+                machine.data.setdefault(data, None)
+
+    async def install(self, binaries):
+        async with self.changing("installing etcd") as machine:
+            directory = machine.links[binaries.bin] = f"{binaries.library}/etcd-{binaries.version}"
+            machine.releases[directory] = binaries.version
+
+    async def point_to(self, programs, links):
+        async with self.changing("switching the release") as machine:
+            machine.links[links] = programs
+
+    async def enable(self, unit):
+        async with self.changing("enabling etcd") as machine:
+            self.loaded(unit).is_enabled = True
+            if unit.endswith(".timer"):
+                machine.files[timer_link(unit)] = File(b"")
+
+    async def start(self, unit):
+        async with self.changing("starting etcd"):
+            self.world.start(self.loaded(unit))
+
+    async def restart(self, unit):
+        async with self.changing("restarting etcd", stops=True):
+            service, before = self.loaded(unit), self.world.leaders
+            self.world.stop(service)
+            self.world.settle()
+            self.world.promises.check_change(
+                f"restarting etcd on {self.login.host}", before, self.world.leaders, stops=True
+            )
+            self.world.start(service)
+
+    async def stop(self, unit):
+        async with self.changing("stopping etcd", stops=True) as machine:
+            self.world.stop(machine.service(unit))
+
+    async def disable(self, unit):
+        async with self.changing("disabling etcd", stops=True) as machine:
+            self.world.stop(machine.service(unit))
+            machine.service(unit).is_enabled = False
+            machine.files.pop(timer_link(unit), None)
+
+    def loaded(self, unit):
+        name = unit if unit.endswith(".timer") else f"{unit}.service"
+        if f"{UNITS}/{name}" not in self.machine.files:
+            raise self.failed(f"Unit {name} not found.")
+        return self.machine.service(unit)
+
+    async def free(self, installed):
+        async with self.changing("removing etcd") as machine:
+            self.world.stop(machine.service(installed.unit))
+            machine.service(installed.unit).is_enabled = False
+            unit = f"{UNITS}/{installed.unit}.service"
+            for path in (
+                *installed.files,
+                installed.marker,
+                timer_link(f"{installed.timer}.timer"),
+            ):
+                if path != unit:
+                    machine.files.pop(path, None)
+            if b"# Written by etcdpilot" in machine.read(unit):
+                del machine.files[unit]
+            if unit not in machine.files and unit + KEPT in machine.files:
+                machine.files[unit] = machine.files.pop(unit + KEPT)
+            if machine.unit(installed.unit) is None:
+                machine.releases.pop(machine.links.pop(installed.bin, ""), None)
+
+    # ---- data ----
+
+    async def move_aside(self, path, stamp):
+        async with self.changing("renaming data") as machine:
+            aside = f"{path}.{stamp}"
+            if path in machine.data:
+                if machine.data.get(aside):
+                    raise self.failed(f"mv: cannot move '{path}' to '{aside}': Directory not empty")
+                self.require_unused(machine.data[path])
+                machine.data[aside] = machine.data.pop(path)
+        return aside if aside in machine.data else ""
+
+    async def move_data(self, before, path, stamp, *, user):
+        async with self.changing("moving data") as machine:
+            if machine.data.get(before):
+                self.require_unused(machine.data[before])
+                if machine.data.get(path):
+                    raise self.failed(f"{path} already contains data")
+                machine.data[path] = machine.data.pop(before)
+
+    def require_unused(self, data):
+        if any(each.data is data for each in self.world.processes):
+            self.world.promises.broken.append(
+                f"The data of a running member was moved on {self.login.host}."
+            )
+
+    async def copy_data(self, path, into):
+        """The database contains the whole log."""
+        data = self.machine.data.get(path)
+        if data is None:
+            raise self.failed(f"{path}/member is missing")
+        for name in ("snap", "wal"):
+            (into / "member" / name).mkdir(parents=True, mode=0o700)
+        (into / "member/snap/db").write_bytes(self.world.database(data.store, "survivor"))
+
+    async def prepare_data(self, restoration):
+        async with self.changing("restoring a snapshot") as machine:
+            if machine.prepared.get(restoration.data, ("",))[0] == restoration.mark:
+                return
+            if restoration.programs not in machine.releases:
+                raise self.failed(f"there is neither etcdutl nor etcdctl in {restoration.programs}")
+            flags = dict(flag[2:].partition("=")[::2] for flag in restoration.flags)
+            store, source = self.world.databases[Path(restoration.snapshot).read_bytes()[-32:]]
+            members = raft.first_members(flags["initial-cluster"], flags["initial-cluster-token"])
+            own = next(each for each in members.values() if each.name == flags["name"])
+            store = store.restored(members, int(flags.get("bump-revision", 0)))
+            data = Data(own.id, cluster_id(members), store, source=source)
+            machine.prepared[restoration.data] = restoration.mark, data
+
+    async def place_data(self, path, mark, *, user):
+        async with self.changing("placing restored data") as machine:
+            if path not in machine.prepared and machine.data.get(path):
+                return
+            if machine.prepared.get(path, ("",))[0] != mark:
+                raise self.failed(f"the restored data next to {path} is missing")
+            if machine.data.get(path):
+                raise self.failed(f"{path} still contains other data")
+            machine.data[path] = machine.prepared.pop(path)[1]
+
+    # ---- the lock ----
+
+    async def acquire(self, lock, *, take_over=True):
+        machine, self.lock = self.machine, lock
+        if name := superseded_by(machine, lock):
+            return lock_state(f"superseded\n{name}".encode())
+        owner, renewed, _ = machine.locks.get(lock.cluster, (lock.owner, 0, ""))
+        answer = "ours"
+        if owner != lock.owner:
+            if not take_over or self.world.seconds - renewed < STALE_SECONDS:
+                return lock_state(f"held\n{self.holder(lock)}".encode())
+            answer = f"took\n{self.holder(lock)}"
+        machine.locks[lock.cluster] = lock.owner, self.world.seconds, ""
+        return lock_state(answer.encode())
+
+    async def renew(self, lock):
+        locks = self.machine.locks
+        if lock.cluster not in locks:
+            return lock_state(b"free")
+        if locks[lock.cluster][0] != lock.owner:
+            return lock_state(f"held\n{self.holder(lock)}".encode())
+        locks[lock.cluster] = lock.owner, self.world.seconds, lock.arguments[2]
+        return lock_state(b"ours")
+
+    async def release(self, lock):
+        locks, self.lock = self.machine.locks, None
+        if locks.get(lock.cluster, ("",))[0] == lock.owner:
+            del locks[lock.cluster]
+
+    def holder(self, lock):
+        owner, renewed, step = self.machine.locks[lock.cluster]
+        return f"{int(self.world.seconds - renewed)}\n{owner}\n{step}"
+
+
+def timer_link(timer):
+    return f"{UNITS}/{timer.removesuffix('-backup.timer')}.service.wants/{timer}"
+
+
+def superseded_by(machine, lock):
+    """The name of a controller that has taken over. Otherwise notes that of the lock."""
+    path = f"/var/lib/etcdpilot/{lock.cluster}.controller"
+    generation, of, controller, *name = (machine.read(path).decode() or "0 - -").split()
+    own_generation, own_of, own, *_ = (lock.controller or "0 - -").split()
+    if controller == own:
+        return ""
+    if of == own_of and int(generation) >= int(own_generation):
+        return " ".join(name)
+    if int(own_generation):
+        machine.files[path] = File(lock.controller.encode())
+    return ""
+
+
+def files_on(machine, paths, texts):
+    return tuple(
+        FileObservation(
+            path,
+            file.mode,
+            file.owner,
+            len(file.content),
+            hashlib.sha256(file.content).hexdigest(),
+            file.content.decode() if path in texts else "",
+            file.modified,
+        )
+        for path in paths
+        if (file := machine.files.get(path))
+    )
+
+
+def state_of(service):
+    if service.process is not None and service.process.is_ready:
+        return "active"
+    return "activating" if service.is_wanted else "inactive"
+
+
+def service_of(machine, unit, service):
+    path = f"{UNITS}/{unit}.service"
+    return observation.ServiceObservation(
+        fragment=path if path in machine.files else "",
+        enabled=service.is_enabled,
+        active=state_of(service),
+        result="exit-code" if service.failure and service.is_wanted else "success",
+        restarts=service.restarts,
+        log_tail=(service.failure,) if service.failure else (),
+    )
+
+
+def process_of(process):
+    return observation.Process(
+        process.pid,
+        process.executable,
+        process.unit.arguments,
+        process.environment,
+        process.started,
+        "/",
+    )
+
+
+def data_at(machine, path):
+    data, prepared = machine.data.get(path), machine.prepared.get(path, ("",))[0]
+    if data is None:
+        return observation.DataObservation(path in machine.data, False, False, 0, prepared=prepared)
+    return observation.DataObservation(
+        True, True, False, 0, f"{data.member_id:x}", f"{data.cluster_id:x}", prepared,
+        blank=not data.store.index,
+    )  # fmt: skip
+
+
+def description(machine, name):
+    """Of an etcd that etcdpilot has not installed, as `hosts/inventory.py` prints it."""
+    service, unit = machine.services[name], machine.unit(name)
+    flags = dict(argument.partition("=")[::2] for argument in unit.arguments)
+    facts = {
+        "Id": f"{name}.service",
+        "MainPID": service.process.pid if service.process else 0,
+        "FragmentPath": f"{UNITS}/{name}.service",
+        "UnitFileState": "enabled" if service.is_enabled else "disabled",
+        "ActiveState": state_of(service),
+        "ExecStart": f"{{ path={unit.program} ; argv[]={unit.program} {' '.join(unit.arguments)} ; }}",
+        "data": unit.guard[0] if unit.guard else flags["--data-dir"],
+    }
+    if service.process:
+        facts["version"] = f"etcd Version: {service.process.version}"
+    if data := machine.data.get(facts["data"]):
+        record = b"\x08\x01\x1a" + bytes([len(data.identity)]) + data.identity
+        facts["log"] = base64.b64encode(len(record).to_bytes(8, "little") + record).decode()
+    if unit.guard and unit.guard[1] in machine.files:
+        facts["written"] = base64.b64encode(machine.read(unit.guard[1])).decode()
+    return "\n".join(f"{name}={value}" for name, value in facts.items())

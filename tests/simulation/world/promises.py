@@ -1,0 +1,49 @@
+"""What no command may do to a cluster. Checked after each change on a host or in etcd."""
+
+
+class Promises:
+    def __init__(self):
+        self.broken = []
+        self.clusters = []  # the IDs of all that have had a leader, the newest last
+        self.writes = 0
+        self.acknowledged = 0  # a bit for each write that must not be lost
+        self.salvageable = 0  # the writes that a recovery must keep
+        self.is_destroyed = False  # the next cluster may be empty
+        self.may_stop = False  # the running command has announced an outage
+
+    @property
+    def cluster_id(self):
+        return self.clusters[-1] if self.clusters else None
+
+    def acknowledge(self):
+        """Returns the bit of a new write."""
+        self.writes += 1
+        self.acknowledged |= 1 << self.writes
+        return 1 << self.writes
+
+    def check_leader(self, leader):
+        data = leader.data
+        if data.cluster_id not in self.clusters:
+            self.clusters.append(data.cluster_id)
+            if (
+                data.source == "survivor"
+                and self.salvageable & self.acknowledged & ~data.store.writes
+            ):
+                self.broken.append("A recovery has lost acknowledged writes that a survivor had.")
+            if data.source or self.is_destroyed:
+                self.acknowledged, self.is_destroyed = data.store.writes, False
+        if data.cluster_id == self.cluster_id and self.acknowledged & ~data.store.writes:
+            self.broken.append("Acknowledged writes are lost.")
+
+    def check_change(self, what, before, after, *, stops):
+        """`before` and `after`: the leaders. `stops`: the change stops a member, which one of two
+        voters or the only one cannot do without an outage."""
+        ids_before, ids_after = (
+            {each.data.cluster_id for each in them} for them in (before, after)
+        )
+        if len(after) > 1 and (ids_after - ids_before or len(after) > len(before)):
+            self.broken.append(f"Two clusters accept writes after: {what}.")
+        for leader in before:
+            is_lost = leader.data.cluster_id == self.cluster_id and self.cluster_id not in ids_after
+            if is_lost and not self.may_stop and not (stops and len(leader.store.voters) <= 2):
+                self.broken.append(f"The quorum is lost after: {what}.")

@@ -1,0 +1,70 @@
+"""Virtual time, and an event loop that skips every wait."""
+
+import asyncio
+from collections import deque
+from datetime import UTC, datetime
+
+EPOCH = datetime(2030, 1, 7, 2, tzinfo=UTC).timestamp()
+LONGEST_COMMAND = 3600.0  # seconds
+
+
+class Endless(BaseException):
+    """A command does not end. Not an Exception, which etcdpilot would catch."""
+
+
+class VirtualLoop(asyncio.BaseEventLoop):
+    """Has no sockets and no threads. `world` has the time."""
+
+    def __init__(self, world):
+        super().__init__()
+        self.world = world
+        self.end = world.seconds + LONGEST_COMMAND
+        self.jobs = deque()
+        self._selector = self
+        self._clock_resolution = 1e-6  # after a year, a float has no nanoseconds left
+
+    def time(self):
+        return self.world.seconds
+
+    def select(self, timeout):
+        """The loop calls this to wait."""
+        if timeout == 0:
+            return ()
+        if self.jobs:
+            self.run_job(*self.jobs.popleft())
+        elif timeout is None or self.time() > self.end:
+            self.end += LONGEST_COMMAND  # for the clean-up
+            raise Endless("it waits for ever")
+        else:
+            self.world.pass_time(timeout)
+        return ()
+
+    def run_in_executor(self, executor, function, *arguments):
+        """At once. A job that reads a snapshot while it arrives runs when no task can go on."""
+        future = self.create_future()
+        if getattr(function, "keywords", {}).get("arrival"):
+            self.jobs.append((future, function, arguments))
+        else:
+            self.run_job(future, function, arguments)
+        return future
+
+    def run_job(self, future, function, arguments):
+        if future.cancelled():
+            return
+        try:
+            future.set_result(function(*arguments))
+        except Exception as error:
+            future.set_exception(error)
+
+    def _process_events(self, events):
+        pass
+
+    def _write_to_self(self):
+        pass
+
+
+class InlineThread:
+    """Does its work in `start`."""
+
+    def __init__(self, target, **_):
+        self.start = target

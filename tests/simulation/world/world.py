@@ -1,0 +1,160 @@
+"""All machines, the time, and a client that writes after every change."""
+
+import hashlib
+from contextlib import contextmanager
+
+from tests.simulation.world import raft
+from tests.simulation.world.database import database_of
+from tests.simulation.world.machine import RESTART_SECONDS, Machine, StartFailed
+from tests.simulation.world.promises import Promises
+from tests.simulation.world.time import EPOCH
+
+CLIENT_KEY = b"/orders/last"
+
+
+class Controller:
+    """Stands for the running command. `terminal.py` has one that can be killed."""
+
+    is_dead = False
+
+    def moment(self):
+        """The command could be killed now."""
+
+    def time_moved(self):
+        pass
+
+
+class World:
+    def __init__(self, addresses):
+        self.machines = {address: Machine(address) for address in addresses}
+        self.seconds = 0.0
+        self.changed_at = 0.0
+        self.changes = 0  # by commands
+        self.numbers = 100  # for processes, members, leases and tokens
+        self.processes = []
+        self.leaders = []
+        self.lease_ends = {}
+        self.tokens = {}  # the user, and the processes that know it
+        self.databases = {}  # by their SHA-256: the store, and where it came from
+        self.is_paused = False  # the failover of Patroni
+        self.promises = Promises()
+        self.controller = Controller()
+
+    @property
+    def now(self):
+        return EPOCH + self.seconds
+
+    @property
+    def leader(self):
+        """Of the newest cluster; None without a quorum."""
+        newest = self.promises.cluster_id
+        return next((each for each in self.leaders if each.data.cluster_id == newest), None)
+
+    def number(self):
+        self.numbers += 1
+        return self.numbers
+
+    def pass_time(self, seconds):
+        self.seconds += seconds
+        self.controller.time_moved()
+        if self.start_services():
+            self.settle()
+        for leader in self.leaders:
+            for lease in leader.store.leases:
+                if self.lease_ends.get(lease, 0) < self.seconds:
+                    raft.replicate(leader, leader.store.revoke(lease))
+
+    @contextmanager
+    def change(self, what, *, stops=False):
+        """Something that a command does. It can be killed right before and right after it."""
+        before = list(self.leaders)
+        yield
+        self.changes += 1
+        self.settle()
+        self.promises.check_change(what, before, self.leaders, stops=stops)
+        self.controller.moment()
+
+    def settle(self):
+        """Let systemd and the members react to what has changed."""
+        self.changed_at = self.seconds
+        self.start_services()
+        while removed := raft.connect(self.processes, self.now):
+            self.leave(removed[0])
+        self.leaders = raft.elect(self.processes)
+        for leader in self.leaders:
+            self.promises.check_leader(leader)
+        if (leader := self.leader) and not leader.store.is_full:
+            writes = leader.store.writes | self.promises.acknowledge()
+            raft.replicate(leader, leader.store.put(CLIENT_KEY, b"", writes=writes))
+
+    def database(self, store, source):
+        content = database_of(store)
+        self.databases[hashlib.sha256(content).digest()] = store, source
+        return content
+
+    # ---- services ----
+
+    def start_services(self):
+        """Returns whether one has started."""
+        running = len(self.processes)
+        for machine in self.machines.values():
+            for name, service in machine.services.items():
+                if service.is_wanted and not service.process and service.next_start <= self.seconds:
+                    self.start_service(machine, name, service)
+        return len(self.processes) > running
+
+    def start_service(self, machine, name, service):
+        unit = machine.unit(name)
+        if unit is None:  # a timer
+            return
+        try:
+            process = machine.new_process(unit, self.number(), self.now)
+            path = process.options["data-dir"]
+            if machine.data.get(path) is None:
+                machine.data[path] = raft.new_data(process, self.processes, self.now)
+            process.data = machine.data[path]
+            if process.line < process.store.line:
+                raise StartFailed(
+                    "invalid downgrade; server version is lower than determined cluster version"
+                )
+        except StartFailed as failure:
+            service.failure, service.next_start = str(failure), self.seconds + RESTART_SECONDS
+            service.restarts += 1
+        else:
+            service.process, service.failure = process, ""
+            self.processes.append(process)
+
+    def start(self, service):
+        service.is_wanted, service.next_start = True, 0.0
+
+    def stop(self, service):
+        self.end_process(service)
+        service.is_wanted, service.failure, service.restarts = False, "", 0
+
+    def end_process(self, service):
+        if process := service.process:
+            self.processes.remove(process)
+            for peer in process.peers:
+                peer.peers.remove(process)
+            service.process = None
+
+    def leave(self, process):
+        """A removed member exits with 0, so systemd does not start it again."""
+        service = next(
+            each for each in process.machine.services.values() if each.process is process
+        )
+        self.stop(service)
+        service.failure = "the member has been permanently removed from the cluster"
+
+    def power_off(self, machine):
+        machine.is_on = False
+        machine.locks.clear()
+        for service in machine.services.values():
+            self.stop(service)
+
+    def boot(self, machine):
+        machine.is_on = True
+        machine.boots += 1
+        for service in machine.services.values():
+            if service.is_enabled:
+                self.start(service)
