@@ -17,31 +17,22 @@ from etcdpilot.model.cluster import (
     Archive,
     Automatic,
     Bootstrap,
-    CertificateFiles,
     ClientAccess,
     ClusterSpec,
     Directory,
     Discovery,
     Dns,
-    HostKeys,
     HostKind,
     MemberSpec,
     Package,
-    Paths,
-    Profile,
     RosterEntry,
-    Service,
-    ServiceStyle,
     Source,
-    Ssh,
     Static,
-    Subject,
     Tls,
-    TlsMode,
     Wheel,
 )
+from etcdpilot.model.codec import decode
 from etcdpilot.model.errors import Problem
-from etcdpilot.model.given import GivenFiles, Signer
 from etcdpilot.model.versions import Version
 
 if TYPE_CHECKING:
@@ -72,9 +63,9 @@ def build(resolved: Document) -> ClusterSpec:
         source=source(resolved["source"]),
         bootstrap=bootstrap(resolved["bootstrap"]),
         token=resolved["token"],
-        tls=tls(resolved["tls"]),
+        tls=decode(Tls, resolved["tls"]),
         timers=resolved["timers"],
-        members=tuple(member(each) for each in resolved["members"]),
+        members=decode(tuple[MemberSpec, ...], resolved["members"]),
         backup=backup(resolved["backup"]),
         upkeep=upkeep(resolved["upkeep"]),
         adopted=Adopted(**resolved["adopted"]) if resolved["adopted"] else None,
@@ -89,9 +80,7 @@ def external(resolved: Document) -> ClusterSpec:
     listed as one."""
     from etcdpilot.model.external import external_cluster
 
-    access = ClientAccess(
-        **{**resolved["access"], "endpoints": tuple(resolved["access"]["endpoints"])}
-    )
+    access = decode(ClientAccess, resolved["access"])
     members = tuple(RosterEntry(url, (), (url,)) for url in access.endpoints)
     spec = external_cluster(resolved["name"], access, members)
     return replace(spec, backup=backup(resolved["backup"]), upkeep=upkeep(resolved["upkeep"]))
@@ -133,12 +122,9 @@ def upkeep(section: Document | None) -> UpkeepPolicy | None:
 def consumers(said: list[Document]) -> tuple[ConsumerSpec, ...]:
     if not said:
         return ()
-    from etcdpilot.model.consumers import ConsumerSpec, Program
+    from etcdpilot.model.consumers import ConsumerSpec
 
-    return tuple(
-        ConsumerSpec(**{**each, "program": Program(each["program"]), "ssh": ssh(each["ssh"])})
-        for each in said
-    )
+    return tuple(decode(ConsumerSpec, each) for each in said)
 
 
 def auth(section: Document | None) -> AuthSpec | None:
@@ -168,7 +154,7 @@ def warnings_of(resolved: Document) -> tuple[Problem, ...]:
 def source(section: Document) -> Source:
     match section["is"]:
         case "archive":
-            return Archive(section["url"], pairs(section["sha256"]))
+            return Archive(section["url"], tuple(map(tuple, section["sha256"])))
         case "directory":
             return Directory(section["path"])
         case "package":
@@ -188,74 +174,3 @@ def bootstrap(section: Document) -> Bootstrap:
             return Dns(section["domain"], section["name"])
         case _:
             return Static()
-
-
-def tls(section: Document) -> Tls:
-    return Tls(
-        mode=TlsMode(section["mode"]),
-        profile=Profile(section["profile"]),
-        single_authority=section["single_authority"],
-        authority_name=section["authority_name"],
-        key=section["key"],
-        authority_key=section["authority_key"],
-        authority_lifetime=timedelta(seconds=section["authority_lifetime"]),
-        leaf_lifetime=timedelta(seconds=section["leaf_lifetime"]),
-        subject=Subject(section["subject"]["common_name"], pairs(section["subject"]["parts"])),
-        extra_names=tuple(section["extra_names"]),
-        loopback_names=section["loopback_names"],
-        files=CertificateFiles(**section["files"]),
-        client_file=section["client_file"],
-        given=GivenFiles(**section["given"]) if section["given"] else None,
-        signer=Signer(**section["signer"]) if section["signer"] else None,
-        sealed=section["sealed"],
-        client_name=section["client_name"],
-        clients_may_be_peers=section["clients_may_be_peers"],
-        installed=section["installed"],
-    )
-
-
-def member(section: Document) -> MemberSpec:
-    return MemberSpec(
-        name=section["name"],
-        host=section["host"],
-        ssh=ssh(section["ssh"]),
-        paths=Paths(**section["paths"]),
-        service=service(section["service"]),
-        listen_peer_urls=tuple(section["listen_peer_urls"]),
-        advertise_peer_urls=tuple(section["advertise_peer_urls"]),
-        listen_client_urls=tuple(section["listen_client_urls"]),
-        advertise_client_urls=tuple(section["advertise_client_urls"]),
-        options=pairs(section["options"]),
-        interface=section["interface"],
-        retire=section["retire"],
-        zone=section["zone"],
-        extra_names=tuple(section["extra_names"]),
-        files=CertificateFiles(**section["files"]) if section.get("files") else None,
-        has_first_timers=section.get("has_first_timers", False),
-    )
-
-
-def ssh(section: Document) -> Ssh:
-    return Ssh(
-        section["user"],
-        section["port"],
-        section["identity"],
-        HostKeys(section["host_keys"]),
-        section["jump"],
-    )
-
-
-def service(section: Document) -> Service:
-    return Service(
-        unit=section["unit"],
-        style=ServiceStyle(section["style"]),
-        user=section["user"],
-        sandbox=section["sandbox"],
-        working_directory=section["working_directory"],
-        settings=pairs(section["settings"]),
-        users_env_file=section.get("users_env_file", ""),
-    )
-
-
-def pairs(lists: list[list[str]]) -> tuple[tuple[str, str], ...]:
-    return tuple((first, second) for first, second in lists)

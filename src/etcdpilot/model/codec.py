@@ -132,6 +132,8 @@ def type_name(document: dict[str, Any]) -> Any:
 
 def of_union(kinds: tuple[Any, ...], document: Any) -> Any:
     """The member of the set that the document names, or the first plain one that it fits."""
+    if document is not None and kinds[1:] == (type(None),):
+        return decode(kinds[0], document)
     if isinstance(document, dict):
         named = next(
             (kind for kind in kinds if getattr(kind, "__name__", "") == type_name(document)), None

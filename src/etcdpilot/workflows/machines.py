@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Container
-from dataclasses import asdict, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.files import Text
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.rendering import first_release
@@ -24,11 +24,9 @@ Machines = tuple[MemberSpec, ...]
 def former_machines(wanted: ClusterSpec, state: StateFolder) -> tuple[Machines, Machines]:
     """Machines of members that an earlier cluster file named, and that this one removes or
     replaces; and those of members that still use other ports or addresses."""
-    from etcdpilot.clusterfile.build import member
-
     gone, moving = [], []
     for document in state.read(MACHINES):
-        old = member(document)
+        old = decode(MemberSpec, document)
         now = next((each for each in wanted.members if each.name == old.name), None)
         if now is None:
             gone.append(old)
@@ -138,12 +136,11 @@ def note_second_replacement(
 
 def left_machines(wanted: ClusterSpec, state: StateFolder) -> Machines:
     """Those that were out of reach when their members left."""
-    from etcdpilot.clusterfile.build import member
-
     hosts = {each.host for each in (*wanted.members, *wanted.former)}
     return tuple(
         replace(
-            member(document), name=MemberRef(document["name"], MemberRole.LEFT, document["host"])
+            decode(MemberSpec, document),
+            name=MemberRef(document["name"], MemberRole.LEFT, document["host"]),
         )
         for document in state.read(LEFT)
         if document["host"] not in hosts
@@ -177,4 +174,5 @@ def note_newcomers(wanted: ClusterSpec, state: LockedState) -> None:
 
 
 def document_of(member: MemberSpec) -> dict[str, Any]:
-    return json.loads(json.dumps(asdict(member), default=lambda value: value.value))  # type: ignore[no-any-return]
+    document: dict[str, Any] = encode(member, tagged=False)
+    return document
