@@ -8,7 +8,7 @@ from dataclasses import replace
 from etcdpilot.clusterfile.load import load
 from etcdpilot.model.cluster import ServiceStyle
 from etcdpilot.model.files import FileObservation, Text
-from etcdpilot.planning.files import environment_refusals
+from etcdpilot.planning.files import option_refusals
 from etcdpilot.rendering.env_file import HEADER
 from tests.unit.clusters import SERVICE, cluster, member, observation, planning_input
 from tests.unit.test_plan_warnings import GOOD, MEMORY, host
@@ -21,7 +21,7 @@ def refusals(text: str) -> list[str]:
         member(0, service=replace(SERVICE, style=ServiceStyle.FLAGS, users_env_file=PATH))
     )
     there = FileObservation(PATH, 0o644, "root", len(text), Text(text).sha256, text)
-    found = environment_refusals(
+    found = option_refusals(
         planning_input(wanted, observation(host(GOOD, there)), MEMORY), formed=True
     )
     return [f"{each.what} {each.remedy}" for each in found]

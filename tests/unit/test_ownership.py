@@ -25,7 +25,7 @@ from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import RenameData
 from etcdpilot.planning import plan, restart_plan, stop_plan
 from etcdpilot.planning.destroying import destroy_plan
-from etcdpilot.planning.ownership import renamed_members, taken_ports
+from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.state.records import KEPT_DATA
 from tests.doubles.scenario import Scenario
 from tests.states import writing
@@ -113,7 +113,9 @@ def test_a_member_with_a_renamed_service_is_not_reported_as_another_program():
     )
     spec = made.cluster.wanted.member(name)
     renamed = replace(spec, service=replace(spec.service, unit="etcd-paper"))
-    (refusal,) = taken_ports(made.cluster.wanted, renamed, here, made.cluster.recorded)
+    (refusal,) = platform_of(made.cluster.wanted).start_refusals(
+        made.cluster.inputs(), renamed, here
+    )
     assert "runs as etcd.service" in refusal.what and "to etcd again" in refusal.remedy
     wanted = replace(
         made.cluster.wanted,
@@ -137,9 +139,10 @@ def test_a_local_member_with_a_new_name_is_not_reported_as_another_program():
     wanted = replace(inputs.wanted, kind=HostKind.LOCAL, members=(*inputs.wanted.members[:2], new))
     host = made.cluster.observation().reachable[old.name]
     elsewhere = replace(host, process=None, data=DataObservation(False, False, False, 0))
-    (refusal,) = renamed_members(replace(inputs, wanted=wanted), new, elsewhere)
+    refusals = platform_of(wanted).start_refusals
+    (refusal,) = refusals(replace(inputs, wanted=wanted), new, elsewhere)
     assert f"Call it {old.name} again" in refusal.remedy
-    assert not renamed_members(inputs, old, elsewhere)
+    assert not list(refusals(inputs, old, elsewhere))
 
 
 def test_for_an_etcd_in_a_container_no_systemctl_command_is_suggested():

@@ -15,7 +15,7 @@ from etcdpilot.model.certificate_steps import CreateAuthorities
 from etcdpilot.model.codec import decode
 from etcdpilot.model.files import FileObservation, FileSpec, Text
 from etcdpilot.observing.causes import cause_in
-from etcdpilot.planning.services import needs_restart
+from etcdpilot.platforms.units import needs_restart
 from etcdpilot.releases import archives
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import GUARD

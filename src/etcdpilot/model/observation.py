@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
@@ -144,6 +145,35 @@ class HostObservation:
     etcds: tuple[InstalledEtcd, ...] = ()  # every other etcd on the host
     failed_backup: str = ""  # the unit that takes backups on the host, if its last run failed
     installed: bool = True  # whether etcdpilot has installed `binary`; not asked for local members
+
+    @property
+    def runs(self) -> bool:
+        return self.process is not None
+
+    @property
+    def is_starting(self) -> bool:
+        """It is not ready yet, or has failed and will be started again."""
+        return self.service.active == "activating"
+
+    @property
+    def is_up(self) -> bool:
+        """Whether it runs, or soon will."""
+        return self.runs or self.is_starting or self.service.active == "active"
+
+    @property
+    def is_enabled(self) -> bool:
+        """Only means something with the ability `starts_at_boot`."""
+        return self.service.enabled
+
+    @property
+    def started(self) -> float:
+        """Seconds since 1970 by the host's clock; 0 if it does not run, or if that is unknown."""
+        return self.process.started if self.process else 0.0
+
+    def once_stopped(self) -> HostObservation:
+        """The expected state after it was stopped and disabled."""
+        service = replace(self.service, enabled=False, active="inactive")
+        return replace(self, process=None, service=service, busy_ports=())
 
     def has_installed(self, release: Version) -> bool:
         """An etcd of somebody else does not count: it has no folder with its etcdutl, and its owner

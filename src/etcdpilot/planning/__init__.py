@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.files import Files
 from etcdpilot.model.member_refs import MemberRole, role_of
 from etcdpilot.model.member_steps import MoveLeader, RemoveMember
@@ -23,7 +23,7 @@ from etcdpilot.model.steps import (
     StopAndDisable,
     StopMembers,
 )
-from etcdpilot.planning.adopted import is_as_found, not_taken_over, started_by_hand
+from etcdpilot.planning.adopted import is_as_found, not_taken_over
 from etcdpilot.planning.building import build, hardware_warnings, room_refusals
 from etcdpilot.planning.certificates import open_peer_refusals, unaccepted_peer_refusals
 from etcdpilot.planning.changing import change
@@ -32,7 +32,7 @@ from etcdpilot.planning.data import data_refusals, lost_warnings
 from etcdpilot.planning.destroying import is_started, not_reached
 from etcdpilot.planning.differences import file_changes
 from etcdpilot.planning.encryption import tls_migration_refusals, tls_migration_warnings
-from etcdpilot.planning.files import all_changes, environment_refusals
+from etcdpilot.planning.files import all_changes, option_refusals
 from etcdpilot.planning.general_checks import NO_HOST_CHANGES, OptOuts, plan_of
 from etcdpilot.planning.given import (
     given_refusals,
@@ -57,7 +57,6 @@ from etcdpilot.planning.membership import (
     unreachable_joiner_refusals,
 )
 from etcdpilot.planning.ownership import (
-    renamed_service,
     runs_for_another,
     unreachable_refusals,
     unseen_warnings,
@@ -81,6 +80,7 @@ from etcdpilot.planning.starting import (
 )
 from etcdpilot.planning.users import user_refusals, user_warnings, with_users
 from etcdpilot.planning.versions import version_refusals
+from etcdpilot.platforms.choosing import platform_of
 
 
 def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
@@ -99,7 +99,7 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
         *data_refusals(inputs, formed=formed),
         *given_refusals(inputs),
         *installed_refusals(inputs),
-        *environment_refusals(inputs, formed=formed),
+        *option_refusals(inputs, formed=formed),
     ]
     if formed:
         refusals += untrusted_refusals(inputs)
@@ -193,17 +193,17 @@ def stop_plan(inputs: PlanningInput, because: str) -> Plan:
     running = tuple(
         name
         for name, host in hosts.items()
-        if is_started(host, wanted.kind)
+        if is_started(wanted, host)
         and not runs_for_another(wanted, wanted.machine(name), host, inputs.recorded)
     )
     refusals: list[Refusal] = []
     for member in wanted.members:
         if member.name in hosts and member.name not in running:
-            refusals += renamed_service(wanted, member, hosts[member.name], inputs.recorded)
-            if started_by_hand(wanted, hosts[member.name]):
+            refusals += platform_of(wanted).stop_refusals(inputs, member, hosts[member.name])
+            if platform_of(wanted).started_by_hand(hosts[member.name]):
                 why = "It was started by hand, so systemd cannot stop it."
                 refusals.append(not_taken_over(member.name, why))
-    stop = StopMembers if wanted.kind is HostKind.LOCAL else StopAndDisable
+    stop = StopAndDisable if wanted.abilities.starts_at_boot else StopMembers
     steps = [stop(running, because)] if running else []
     without: OptOuts = {
         "ownership": "Only members of this cluster stop, whatever else is on their hosts.",

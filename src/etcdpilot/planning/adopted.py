@@ -16,6 +16,8 @@ from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import Step
+from etcdpilot.platforms.belonging import has_adopted_data
+from etcdpilot.platforms.choosing import platform_of
 
 # What etcdpilot writes differently than others, and what needs no restart of its own.
 # `data-dir` may be a relative path there. Its data was found in the directory of the cluster file.
@@ -27,23 +29,12 @@ OF_ETCDPILOT = frozenset(
 
 def is_as_found(wanted: ClusterSpec, host: HostObservation) -> bool:
     """Whether such a member still runs, or can start, without anything that etcdpilot writes."""
-    return is_untouched(wanted, host) and (
-        host.process is not None
-        or bool(host.service.fragment)
-        or any(
-            etcd.member_id == host.data.member_id and (etcd.running or bool(etcd.unit))
-            for etcd in host.etcds
-        )
-    )
+    return is_untouched(wanted, host) and platform_of(wanted).has_service(host)
 
 
 def is_untouched(wanted: ClusterSpec, host: HostObservation) -> bool:
     """Whether the host has the member's data, and nothing that etcdpilot has written."""
     return has_adopted_data(wanted, host) and isinstance(host.marker, Absent)
-
-
-def has_adopted_data(wanted: ClusterSpec, host: HostObservation) -> bool:
-    return wanted.adopted is not None and host.data.cluster_id == wanted.adopted.cluster_id
 
 
 def not_taken_over(name: str, why: str) -> Refusal:
@@ -55,21 +46,6 @@ def not_taken_over(name: str, why: str) -> Refusal:
             Command("restart"),
         ),
     )
-
-
-def started_by_hand(wanted: ClusterSpec, host: HostObservation) -> int:
-    """The process of an adopted member that runs without a service; 0 if there is none.
-
-    After an interruption, its host may already have the files for its service.
-    """
-    if not has_adopted_data(wanted, host) or host.process is not None:
-        return 0
-    own = (
-        etcd.pid
-        for etcd in host.etcds
-        if etcd.running and not etcd.unit and etcd.member_id == host.data.member_id
-    )
-    return next(own, 0)
 
 
 def comparable(wanted: ClusterSpec, options: Mapping[str, str]) -> dict[str, str]:

@@ -4,21 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.hardware import shortcomings
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import HostObservation, Observation
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.step_facts import HAS_FORMED
-from etcdpilot.model.steps import MoveDataAside, StartMembers, Step, StopMembers, WriteFiles
+from etcdpilot.model.steps import StartMembers, Step, StopMembers, WriteFiles
 from etcdpilot.planning.certificates import authority_steps
+from etcdpilot.planning.data import set_aside
 from etcdpilot.planning.files import all_changes, without
 from etcdpilot.planning.services import enable_steps
 from etcdpilot.planning.versions import install_steps
 from etcdpilot.rendering.member_files import initial_cluster, wanted_files
 from etcdpilot.rendering.options import member_options
-from etcdpilot.rendering.running import running_options
+from etcdpilot.rendering.running import options_in_force
 
 
 def build(inputs: PlanningInput) -> Iterator[Step]:
@@ -57,9 +58,9 @@ def waiting_with_other_token(inputs: PlanningInput) -> tuple[str, ...]:
     for member in wanted.members:
         host = inputs.observed.reachable.get(member.name)
         has_joined = inputs.observed.membership.state_of(member.name) is MemberState.VOTING
-        if host is None or host.process is None or has_joined:
+        if host is None or not host.runs or has_joined:
             continue
-        asked = discovery_of(running_options(host.process))
+        asked = discovery_of(options_in_force(host))
         if asked and asked != discovery_of(member_options(wanted, member, initial)):
             waiting.append(member.name)
     return tuple(waiting)
@@ -70,20 +71,14 @@ def reset_members_with_empty_log(wanted: ClusterSpec, observed: Observation) -> 
 
     It was killed between creating its log and the first entry, so it has never voted.
     """
-    blank = {
-        member.name: member.paths.data
-        for member in wanted.members
-        if is_blank(observed.reachable.get(member.name))
-    }
-    if running := tuple(name for name in blank if observed.reachable[name].process is not None):
+    blank = [each.name for each in wanted.members if is_blank(observed.reachable.get(each.name))]
+    if running := tuple(name for name in blank if observed.reachable[name].runs):
         yield StopMembers(
             running,
             because="their first start was interrupted, and they do not know the other members",
         )
-    for name, path in blank.items():
-        yield MoveDataAside(
-            name, path, because="its first start was interrupted before it wrote any data"
-        )
+    for name in blank:
+        yield set_aside(wanted, name, "its first start was interrupted before it wrote any data")
 
 
 SETTLED_SECONDS = 10.0  # after this time a working member has written its first entry
@@ -92,10 +87,7 @@ SETTLED_SECONDS = 10.0  # after this time a working member has written its first
 def is_blank(host: HostObservation | None) -> bool:
     if host is None or not host.data.blank:
         return False
-    process = host.process
-    return process is None or (
-        process.started > 0 and host.machine.clock - process.started > SETTLED_SECONDS
-    )
+    return not host.runs or 0 < host.started < host.machine.clock - SETTLED_SECONDS
 
 
 def discovery_of(options: Mapping[str, str]) -> dict[str, str]:
@@ -116,7 +108,7 @@ def hardware_warnings(wanted: ClusterSpec, observed: Observation) -> Iterator[st
 
 def hardware_shortcomings(wanted: ClusterSpec, observed: Observation) -> Iterator[tuple[str, str]]:
     """Members, and what their machines lack."""
-    if wanted.kind is HostKind.LOCAL:
+    if not wanted.abilities.has_separate_machines:
         return
     found: dict[str, list[str]] = {}
     for name, host in observed.reachable.items():

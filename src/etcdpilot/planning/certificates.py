@@ -12,7 +12,7 @@ from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.rendering.certificate_files import client_authority, leaf_name, peer_authority
-from etcdpilot.rendering.running import running_options
+from etcdpilot.rendering.running import options_in_force
 from etcdpilot.rendering.security import accepts_clients_as_peers
 
 
@@ -42,7 +42,7 @@ def unaccepted_peer_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     if not wanted.issues_certificates:
         return
     for name, host in inputs.observed.reachable.items():
-        options = running_options(host.process) if host.process else {}
+        options = options_in_force(host)
         accepted = options.get("peer-cert-allowed-cn", "")
         for member in joining:
             if accepted and leaf_name(wanted, member) not in accepted.split(","):

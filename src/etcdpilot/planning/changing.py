@@ -38,6 +38,7 @@ from etcdpilot.planning.services import (
     start_steps,
 )
 from etcdpilot.planning.versions import install_steps, preparing_steps
+from etcdpilot.platforms.choosing import platform_of
 
 
 def change(before: PlanningInput) -> Iterator[Step]:
@@ -212,7 +213,7 @@ def start_stopped_members(
             yield MoveData(
                 name,
                 place,
-                wanted.member(name).paths.data,
+                platform_of(wanted).data_place(wanted.member(name)),
                 because="the cluster file names this directory",
             )
     if silent:
@@ -245,7 +246,7 @@ def stop_outdated(
 
 
 def outdated_by(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
-    if inputs.observed.reachable[name].process is None:
+    if not inputs.observed.reachable[name].runs:
         return ""
     if name in data_elsewhere(inputs.wanted, inputs.observed):
         return ""

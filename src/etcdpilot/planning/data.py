@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.membership import MemberState, Quorum
@@ -15,10 +14,10 @@ from etcdpilot.model.observation import HostObservation, Observation
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.returned import BEFORE
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.steps import MoveDataAside
 from etcdpilot.planning.last_runs import last_run_of, releases
 from etcdpilot.planning.learners import upgrade_first
-from etcdpilot.rendering.running import running_options
-from etcdpilot.rendering.unit import unit_path
+from etcdpilot.platforms.choosing import platform_of
 
 
 def data_refusals(
@@ -41,23 +40,27 @@ def data_refusals(
     yield from occupied_directory_refusals(wanted, observed) if formed else ()
     begun = tuple(each.name for each in wanted.members if began_otherwise(inputs, each.name))
     if begun:
-        yield begins_again(begun, wanted.kind)
+        yield begins_again(begun, wanted)
     for member in wanted.members:
         host = observed.reachable.get(member.name)
         if host is None:
             continue
         if host.data.foreign:
-            yield foreign(member)
+            yield foreign(wanted, member)
         elif not formed and host.data.has_member and not ours(wanted, host):
-            yield of_somebody(member, host)
+            yield of_somebody(wanted, member, host)
         elif member.name in lost and member.name not in elsewhere and not can_wait:
             refusal = lost_refusal(
-                member, lost[member.name], observed, going_back=is_downgrade(inputs)
+                wanted, member, lost[member.name], observed, going_back=is_downgrade(inputs)
             )
             if any(old.name == member.name and old.host != member.host for old in wanted.before):
                 what = f"{member.host} is a new host for {member.name}, and has no data yet."
                 refusal = replace(refusal, what=what)
             yield refusal
+
+
+def set_aside(wanted: ClusterSpec, name: str, because: str) -> MoveDataAside:
+    return MoveDataAside(name, platform_of(wanted).data_place(wanted.machine(name)), because)
 
 
 def ours(wanted: ClusterSpec, host: HostObservation) -> bool:
@@ -78,7 +81,7 @@ def began_otherwise(inputs: PlanningInput, name: str) -> bool:
     )
 
 
-def begins_again(names: tuple[str, ...], kind: HostKind) -> Refusal:
+def begins_again(names: tuple[str, ...], wanted: ClusterSpec) -> Refusal:
     has = "has" if len(names) == 1 else "have"
     return Refusal(
         f"{listed(names)} {has} data from an earlier first start, which had other peer URLs or another token.",
@@ -86,44 +89,45 @@ def begins_again(names: tuple[str, ...], kind: HostKind) -> Refusal:
         Remedy(
             "Write the old ones in the cluster file again. Or begin again without this data:",
             Command("destroy"),
-            Command("up") if kind is HostKind.LOCAL else Command("apply"),
+            Command("up") if wanted.abilities.is_created_by_up else Command("apply"),
         ),
         "I7",
         members=names,
     )
 
 
-def foreign(member: MemberSpec) -> Refusal:
+def foreign(wanted: ClusterSpec, member: MemberSpec) -> Refusal:
     return Refusal(
-        f"{member.paths.data} of {member.name} contains files that do not belong to etcd.",
+        f"{platform_of(wanted).data_place(member)} of {member.name} contains files that do not belong to etcd.",
         "A data directory must only contain the data of one member.",
         f"Set another directory in paths.data of {member.name}. Or, if the files are not needed, "
-        + renamed(member),
+        + renamed(wanted, member),
         "I7",
         members=(member.name,),
     )
 
 
-def of_somebody(member: MemberSpec, host: HostObservation) -> Refusal:
+def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) -> Refusal:
+    place = platform_of(wanted).data_place(member)
     whose = f"Its cluster ID is {host.data.cluster_id}. " if host.data.cluster_id else ""
     return Refusal(
-        f"The data directory of {member.name} contains the data of another cluster: {member.paths.data}.",
+        f"The data directory of {member.name} contains the data of another cluster: {place}.",
         f"{whose}A member that starts with it would serve the keys of that cluster.",
         Remedy(
             "If it belongs to this cluster, but its state directory was lost, import your copy of the state "
             "directory:",
             Command("state import FILE"),
-            "If the data is not needed, " + renamed(member),
+            "If the data is not needed, " + renamed(wanted, member),
         ),
         "I7",
         members=(member.name,),
     )
 
 
-def renamed(member: MemberSpec) -> Advice:
-    """The command that renames the present data."""
-    old, new = member.paths.data, f"{member.paths.data}.old"
-    return Remedy(f"rename the directory on {member.host}:", Command.shell("mv -T {} {}", old, new))
+def renamed(wanted: ClusterSpec, member: MemberSpec) -> Remedy:
+    """The end of a sentence, and the command that renames the present data."""
+    command = platform_of(wanted).set_aside_command(member)
+    return Remedy(f"rename the directory on {member.host}:", command)
 
 
 def lost_data(inputs: PlanningInput) -> dict[str, str]:
@@ -138,7 +142,7 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
             continue
         if host.data.cluster_id in inputs.recorded.former_ids:
             found[member.name] = BEFORE
-        elif host.process is not None:
+        elif host.runs:
             continue
         elif not host.data.has_member:
             found[member.name] = "missing"
@@ -195,7 +199,7 @@ def is_downgrade(inputs: PlanningInput) -> bool:
 
 
 def lost_refusal(
-    member: MemberSpec, what: str, observed: Observation, *, going_back: bool
+    wanted: ClusterSpec, member: MemberSpec, what: str, observed: Observation, *, going_back: bool
 ) -> Refusal:
     """During a downgrade no member can join, so a lost one cannot be replaced at once."""
     remedy = Remedy(
@@ -212,7 +216,7 @@ def lost_refusal(
         Command("recover quorum"),
     )
     return Refusal(
-        f"The data of {member.name} in {member.paths.data} is {what}.",
+        f"The data of {member.name} in {platform_of(wanted).data_place(member)} is {what}.",
         "If it started without its data, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
         remedy if observed.membership.quorum.holds else recover,
         "I7",
@@ -239,55 +243,36 @@ def lost_warnings(inputs: PlanningInput) -> Iterator[Advice]:
 # Otherwise the member would start without its data (I7).
 
 
-WRITTEN = re.compile(r"""(?:^\s*ETCD_DATA_DIR=|--data-dir=)["']?([^"'\s\\]+)""", re.MULTILINE)
+def moved_data(wanted: ClusterSpec, observed: Observation) -> dict[str, str]:
+    """Voters whose data is in another place than the cluster file says, and that place."""
+    platform, hosts = platform_of(wanted), observed.reachable
+    found = {}
+    for member in wanted.members:
+        if member.name in hosts and member.name in observed.membership.voters:
+            place = platform.present_data_place(member, hosts[member.name])
+            if place not in ("", platform.data_place(member)):
+                found[member.name] = place
+    return found
 
 
 def data_elsewhere(wanted: ClusterSpec, observed: Observation) -> dict[str, str]:
-    """The present directory of such members. The path of local members never changes."""
-    if wanted.kind is HostKind.LOCAL:
-        return {}
-    found = {
-        member.name: data_now(member, observed.reachable[member.name])
-        for member in wanted.members
-        if member.name in observed.reachable and member.name in observed.membership.voters
-    }
-    return {
-        name: place
-        for name, place in found.items()
-        if place
-        and place != wanted.member(name).paths.data
-        and not observed.reachable[name].data.has_member
-    }
-
-
-def data_now(member: MemberSpec, host: HostObservation) -> str:
-    """From its running process, or else from the files that start it."""
-    if host.process is not None:
-        return running_options(host.process).get("data-dir", "").rstrip("/")
-    texts = [
-        file.text
-        for path in (member.paths.env_file, unit_path(member))
-        if (file := host.file(path))
-    ]
-    return next((match[1].rstrip("/") for text in texts if (match := WRITTEN.search(text))), "")
+    """Those of them whose new place is free."""
+    moved = moved_data(wanted, observed).items()
+    return {name: place for name, place in moved if not observed.reachable[name].data.has_member}
 
 
 def occupied_directory_refusals(wanted: ClusterSpec, observed: Observation) -> Iterator[Refusal]:
     """The new directory of a member already contains other data."""
-    if wanted.kind is HostKind.LOCAL:
-        return
-    for member in wanted.members:
-        host = observed.reachable.get(member.name)
-        if host is None or host.process is None or not host.data.has_member:
-            continue
-        place = data_now(member, host)
-        if place and place != member.paths.data and member.name in observed.membership.voters:
+    for name, place in moved_data(wanted, observed).items():
+        member, host = wanted.member(name), observed.reachable[name]
+        wanted_place = platform_of(wanted).data_place(member)
+        if host.runs and host.data.has_member:
             yield Refusal(
-                f"{member.paths.data} of {member.name} already contains the data of a member.",
-                f"{member.name} has its data in {place} now. It would be moved to {member.paths.data}, because the "
+                f"{wanted_place} of {member.name} already contains the data of a member.",
+                f"{member.name} has its data in {place} now. It would be moved to {wanted_place}, because the "
                 "cluster file names this directory.",
-                f"Set another directory in paths.data. Or, if you do not need the data in {member.paths.data}, "
-                + renamed(member),
+                f"Set another directory in paths.data. Or, if you do not need the data in {wanted_place}, "
+                + renamed(wanted, member),
                 "I7",
                 members=(member.name,),
             )

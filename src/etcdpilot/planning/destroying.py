@@ -11,8 +11,7 @@ from collections.abc import Iterator
 from typing import assert_never
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
-from etcdpilot.model.files import InstalledFile
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.observation import HostObservation, Observation
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
@@ -21,10 +20,9 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps import FreeHosts, RenameData, Step, StopAndDisable, StopMembers
 from etcdpilot.planning.adopted import is_untouched, not_taken_over
 from etcdpilot.planning.general_checks import OptOuts, plan_of
-from etcdpilot.planning.ownership import belongs_to, is_a_strangers, unreadable_marker
-from etcdpilot.rendering.marker import controller_path
-from etcdpilot.rendering.schedule import enabled_timer, member_schedule, on_members
-from etcdpilot.rendering.unit import is_unit_of, unit_path
+from etcdpilot.planning.ownership import unreadable_marker
+from etcdpilot.platforms.belonging import is_a_strangers
+from etcdpilot.platforms.choosing import platform_of
 
 WITHOUT: OptOuts = {
     "ownership": "`is_ours` decides for each host, also without the state directory.",
@@ -69,8 +67,7 @@ def is_ours(
                 recorded.formed and is_a_strangers(marker, recorded)
             )
         case Absent():
-            unit = host.file(unit_path(member))
-            return unit is not None and is_unit_of(wanted.name, unit.text)
+            return platform_of(wanted).has_our_service(member, host)
         case Unknown():
             return False
         case _:
@@ -79,50 +76,38 @@ def is_ours(
 
 def stop(wanted: ClusterSpec, ours: list[MemberSpec], observed: Observation) -> Iterator[Step]:
     started = tuple(
-        member.name for member in ours if is_started(observed.reachable[member.name], wanted.kind)
+        member.name for member in ours if is_started(wanted, observed.reachable[member.name])
     )
     if not started:
         return
     why = "the cluster is not needed any more"
-    yield (
-        StopMembers(started, why) if wanted.kind is HostKind.LOCAL else StopAndDisable(started, why)
-    )
+    yield (StopAndDisable if wanted.abilities.starts_at_boot else StopMembers)(started, why)
 
 
 def free(inputs: PlanningInput, ours: list[MemberSpec]) -> Iterator[Step]:
     there = [member for member in ours if inputs.observed.reachable[member.name].data.has_member]
-    data = tuple((member.name, member.paths.data) for member in there)
-    if inputs.wanted.kind is HostKind.SSH:  # another cluster there would delete old snapshots
-        data += tuple((member.name, on_members(inputs.wanted).directory) for member in ours)
+    platform = platform_of(inputs.wanted)
+    data = tuple((member.name, platform.data_place(member)) for member in there)
+    for member in ours:  # another cluster there would delete old snapshots
+        if timer := platform.backup_timer(member):
+            data += ((member.name, timer.snapshots),)
     if data:
         yield RenameData(data, f"{inputs.wanted.name}-{inputs.now:%Y%m%dT%H%M%SZ}")
     if ours:
         yield free_hosts(inputs, ours)
 
 
-def is_started(host: HostObservation, kind: HostKind) -> bool:
-    """Whether it runs, or starts at the next boot."""
-    if kind is HostKind.LOCAL:
-        return host.process is not None
-    return host.process is not None or host.service.enabled or host.service.active == "activating"
+def is_started(wanted: ClusterSpec, host: HostObservation) -> bool:
+    """Whether it runs, or will without etcdpilot."""
+    return host.runs or host.is_starting or (wanted.abilities.starts_at_boot and host.is_enabled)
 
 
 def free_hosts(inputs: PlanningInput, machines: list[MemberSpec]) -> FreeHosts:
     """Remove everything that etcdpilot may have written for these members."""
-    written = []
-    for member in machines:
-        own = (
-            file
-            for file in inputs.files[member.name]
-            if not isinstance(file.content, InstalledFile)
-        )
-        files = (*own, *member_schedule(inputs.wanted, member))
-        others = (enabled_timer(member), member.paths.env_file)
-        paths = dict.fromkeys((*(file.path for file in files), *others))
-        if inputs.wanted.kind is HostKind.SSH:
-            paths[controller_path(inputs.wanted.name)] = None
-        written.append((member.name, tuple(paths)))
-    return FreeHosts(tuple(written))
+    installed = platform_of(inputs.wanted).installed_paths
+    return FreeHosts(
+        tuple((each.name, installed(each, inputs.files[each.name])) for each in machines)
+    )
 
 
 def refused(
@@ -132,7 +117,7 @@ def refused(
     for member in machines:
         host = inputs.observed.reachable[member.name]
         if isinstance(host.marker, Unknown):
-            yield unreadable_marker(member, host.marker.why)
+            yield unreadable_marker(wanted, member, host.marker.why)
         marker = host.marker.value if isinstance(host.marker, Known) else None
         if (
             marker
@@ -148,15 +133,8 @@ def refused(
             )
         if is_untouched(wanted, host):
             yield not_taken_over(member.name, "etcdpilot removes only what it has installed.")
-        elif isinstance(host.marker, Absent) and any(
-            belongs_to(wanted, etcd, recorded) for etcd in host.etcds
-        ):
-            yield Refusal(
-                f"{member.name} was installed with other paths than those in the cluster file.",
-                f"{member.paths.config} on {member.host} is empty, but {wanted.name} has a service there.",
-                "Restore the previous paths in the cluster file, then run this again.",
-                "I24",
-            )
+        elif isinstance(host.marker, Absent):
+            yield from platform_of(wanted).removal_refusals(inputs, member, host)
     present = [member for member in machines if member.name not in gone]
     yield from missing_member_refusals(inputs, present)
 
@@ -165,26 +143,27 @@ def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -
     """Refused if the cluster file contains only some of the members."""
     wanted = inputs.wanted
     of_the_cluster: set[str] = set()
+    stops = []
     for member in machines:
         host = inputs.observed.reachable[member.name]
         if (
-            host.process is None
-            or host.service.active == "activating"  # alone: systemd waits until it has a leader
+            not host.runs
+            or host.is_starting  # alone, it waits for a leader
             or not is_ours(wanted, member, host, inputs.recorded)
             or not isinstance(host.marker, Known)
         ):
             continue
         of_the_cluster.add(host.marker.value.member)
+        stops.append(platform_of(wanted).stop_command(member, host))
         if not inputs.recorded.formed:  # the state directory, which knows the members, is missing
             of_the_cluster |= dict(host.marker.value.member_ids).keys()
     if missing := sorted(of_the_cluster - wanted.names):
-        units = sorted({member.service.unit for member in machines})
         former = (
             ""
-            if inputs.recorded.formed or wanted.kind is HostKind.LOCAL
+            if inputs.recorded.formed or not wanted.abilities.has_separate_machines
             else Remedy(
                 "If the member that runs there was removed from the cluster before, stop it on its host:",
-                Command.shell("systemctl disable --now {}", units),
+                *dict.fromkeys(stops),
                 "Then run this again.",
             )
         )

@@ -21,7 +21,7 @@ from etcdpilot.planning.data import data_elsewhere
 from etcdpilot.planning.files import all_changes, without
 from etcdpilot.planning.services import rolling_steps
 from etcdpilot.rendering.member_files import wanted_files
-from etcdpilot.rendering.running import running_options
+from etcdpilot.rendering.running import options_in_force
 
 
 class PeerScheme(Enum):
@@ -37,10 +37,10 @@ def peer_schemes(inputs: PlanningInput) -> dict[str, PeerScheme]:
         if name not in inputs.wanted.names or name not in inputs.observed.membership.voters:
             continue
         host = inputs.observed.reachable.get(name)
-        if host is None or host.process is None:
+        if host is None or not host.runs:
             urls, has_certificates = entry.peer_urls, not inputs.wanted.encrypted
         else:
-            options = running_options(host.process)
+            options = options_in_force(host)
             urls = (options.get("listen-peer-urls", entry.peer_urls[0]),)
             has_certificates = "peer-cert-file" in options
         if any(url.startswith("https:") for url in urls):
@@ -67,7 +67,7 @@ def goal(inputs: PlanningInput) -> PeerScheme:
 
 def is_running(name: str, inputs: PlanningInput) -> bool:
     host = inputs.observed.reachable.get(name)
-    return host is not None and host.process is not None
+    return host is not None and host.runs
 
 
 def transitional_spec(wanted: ClusterSpec) -> ClusterSpec:

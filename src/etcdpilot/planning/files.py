@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator
 from datetime import datetime
 from typing import Protocol, assert_never
@@ -21,14 +20,13 @@ from etcdpilot.model.files import (
 )
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.sentences import listed
 from etcdpilot.planning.certificates import bundle_hash, due
-from etcdpilot.rendering.env_file import HEADER
+from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.first_release import GUARD_SHA256
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.marker import is_marker, without_last_run
 from etcdpilot.rendering.member_files import initial_cluster
-from etcdpilot.rendering.options import member_options, variable
+from etcdpilot.rendering.options import member_options
 
 
 class FilesOfHost(Protocol):
@@ -129,40 +127,10 @@ def attributes_differ(file: FileSpec, there: FileObservation | None) -> bool:
     )
 
 
-# An environment file of the user. etcd does not start if an option is set there and as a flag.
-
-
-ASSIGNMENT = re.compile(r"^\s*(ETCD_\w+)=", re.MULTILINE)
-# They are never flags. The cluster file refuses them too.
-UNSUPPORTED = ("ETCD_WAL_DIR", "ETCD_CONFIG_FILE", "ETCD_FORCE_NEW_CLUSTER")
-
-
-def environment_refusals(inputs: PlanningInput, *, formed: bool) -> Iterator[Refusal]:
-    """One for each host whose file sets options that only etcdpilot may set."""
-    wanted = inputs.wanted
+def option_refusals(inputs: PlanningInput, *, formed: bool) -> Iterator[Refusal]:
+    wanted, hosts = inputs.wanted, inputs.observed.reachable
     initial = initial_cluster(wanted, inputs.recorded, formed=formed)
     for member in wanted.members:
-        host, path = inputs.observed.reachable.get(member.name), member.service.users_env_file
-        there = host.file(path) if host and path else None
-        if there is None:
-            continue
-        flags = {variable(option) for option in member_options(wanted, member, initial)}
-        assigned = dict.fromkeys(ASSIGNMENT.findall(there.text))
-        twice = tuple(name for name in assigned if name in flags)
-        unsupported = tuple(name for name in assigned if name in UNSUPPORTED)
-        reasons = []
-        if twice:
-            reasons.append("etcd does not start when the new unit sets the same option as a flag.")
-        if unsupported:
-            reasons.append(f"etcdpilot does not support {listed(unsupported)}.")
-        if reasons:
-            # The unit may still read a file that etcdpilot has written for another `style`.
-            remove = (
-                "" if there.text.startswith(HEADER) else f"Remove these lines from {path}, or: "
-            )
-            yield Refusal(
-                f"{path} on the host of {member.name} sets {listed(twice + unsupported)}, which is not allowed there.",
-                " ".join(reasons),
-                f"{remove}Remove `env-file` from the cluster file, and run this again.",
-                members=(member.name,),
-            )
+        if member.name in hosts:
+            options = member_options(wanted, member, initial)
+            yield from platform_of(wanted).option_refusals(member, hosts[member.name], options)

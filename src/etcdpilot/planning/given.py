@@ -56,7 +56,7 @@ def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         and own is not None
         and own.not_after <= inputs.now
         and not isinstance(observed.etcd.members, Known)
-        and any(host.process for host in observed.reachable.values())
+        and any(host.runs for host in observed.reachable.values())
     ):
         yield Refusal(
             f"The certificates of {inputs.wanted.name} expired on {own.not_after:%Y-%m-%d %H:%M} UTC.",

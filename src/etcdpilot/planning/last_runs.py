@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.etcd_options import available, option, translated
 from etcdpilot.model.files import FileSpec
 from etcdpilot.model.knowledge import Known
@@ -21,7 +21,7 @@ from etcdpilot.model.observation import HostObservation, Observation
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.adopted import is_as_found
-from etcdpilot.rendering.local_script import programs_in, script_path
+from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.member_files import wanted_files
 
 
@@ -38,15 +38,13 @@ def last_run_of(inputs: PlanningInput, name: str) -> LastRun | None:
     run = dict(inputs.recorded.last_runs).get(name)
     if run is not None or host is None or not isinstance(host.binary, Known):
         return run
-    return LastRun(host.binary.value, programs=programs_now(inputs.wanted, name, host))
+    return LastRun(host.binary.value, programs=programs_now(inputs.wanted, host))
 
 
-def programs_now(wanted: ClusterSpec, name: str, host: HostObservation) -> str:
-    """The programs in the script of a local member; empty for hosts."""
-    if wanted.kind is not HostKind.LOCAL:
-        return ""
-    script = host.file(script_path(wanted.machine(name)))
-    return programs_in(script.text) if script else ""
+def programs_now(wanted: ClusterSpec, host: HostObservation) -> str:
+    """The binaries that its files select; empty if they select none."""
+    selected = (platform_of(wanted).binaries_in(file.text) for file in host.files)
+    return next(filter(None, selected), "")
 
 
 def running_releases(observed: Observation) -> dict[str, Version]:
@@ -90,15 +88,9 @@ def behind(inputs: PlanningInput) -> dict[str, LastRun]:
 
 def as_it_was(wanted: ClusterSpec, name: str, run: LastRun) -> ClusterSpec:
     """The cluster file for the last release of this member, with its programs and without options
-    that the release does not have.
-
-    On hosts the path of the programs does not change. The recorded path may come from etcd's user,
-    and systemd runs programs with a leading plus sign as root.
-    """
-    member = wanted.member(name)
-    its_own = wanted.kind is HostKind.LOCAL and run.programs
-    paths = replace(member.paths, bin=run.programs) if its_own else member.paths
-    before = replace(member, paths=paths, options=options_for(member, run.release))
+    that the release does not have."""
+    member = platform_of(wanted).as_last_run(wanted.member(name), run)
+    before = replace(member, options=options_for(member, run.release))
     members = tuple(before if each.name == name else each for each in wanted.members)
     return replace(wanted, version=run.release, members=members)
 
@@ -120,11 +112,11 @@ def options_for(member: MemberSpec, release: Version) -> tuple[tuple[str, str], 
 
 def missing_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """The directory with the last release of a local member may have been deleted."""
-    if inputs.wanted.kind is not HostKind.LOCAL:
+    if not inputs.wanted.abilities.runs_binaries_in_place:
         return
     for name, run in behind(inputs).items():
         host = inputs.observed.reachable[name]
-        if host.process is None and host.binary != Known(run.release):
+        if not host.runs and host.binary != Known(run.release):
             yield Refusal(
                 f"{name} last ran etcd {run.release}, which is not in {run.programs or 'its directory'} any more.",
                 f"It must start once more with that release before it is upgraded to {inputs.wanted.version}.",

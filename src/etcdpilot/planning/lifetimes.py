@@ -15,7 +15,7 @@ from etcdpilot.model.certificates import SERVER_AUTH, CertificateFacts
 from etcdpilot.model.files import Files, FileSpec, LeafCertificate, LeafKey
 from etcdpilot.model.member_steps import RemoveMember
 from etcdpilot.model.membership import MemberState
-from etcdpilot.model.observation import HostObservation, Observation, Process
+from etcdpilot.model.observation import HostObservation, Observation
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.sentences import listed
@@ -23,7 +23,7 @@ from etcdpilot.model.step_facts import Trait
 from etcdpilot.model.steps import Step, WriteFiles
 from etcdpilot.planning.certificates import authority_names, ends, is_running_out
 from etcdpilot.planning.files import with_files, without
-from etcdpilot.rendering.running import running_options
+from etcdpilot.rendering.running import options_in_force
 
 ABOUT_TO_EXPIRE = "their certificates are about to expire"
 SOON = timedelta(days=1)
@@ -89,7 +89,7 @@ def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     trusting = [
         name
         for name, host in inputs.observed.reachable.items()
-        if host.process and trusts_somebody(host.process)
+        if "trusted-ca-file" in options_in_force(host)
     ]
     if missing and trusting:
         yield Refusal(
@@ -103,10 +103,6 @@ def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             ),
             "I13",
         )
-
-
-def trusts_somebody(process: Process) -> bool:
-    return "trusted-ca-file" in running_options(process)
 
 
 def expiry_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.files import FileSpec
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import MemberRole, retired, role_of
@@ -30,15 +30,17 @@ from etcdpilot.model.steps import (
     DisableService,
     EnableServices,
     InstallBinaries,
-    MoveDataAside,
     SaveSnapshot,
     Step,
     WriteFiles,
 )
+from etcdpilot.planning.data import set_aside
 from etcdpilot.planning.destroying import free_hosts, is_ours, is_started
 from etcdpilot.planning.files import differing
 from etcdpilot.planning.last_runs import last_run_of
-from etcdpilot.planning.ownership import is_a_strangers, runs_for_another
+from etcdpilot.planning.ownership import runs_for_another
+from etcdpilot.platforms.belonging import is_a_strangers
+from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
 
@@ -179,7 +181,7 @@ def replaces_on_same_host(member: MemberSpec, inputs: PlanningInput) -> bool:
     if not member.retire:
         return False
     host = inputs.observed.reachable.get(member.name)
-    if host is not None and host.process and host.data.member_id == member.retire:
+    if host is not None and host.runs and host.data.member_id == member.retire:
         return True
     return all(machine.name != retired(member.name) for machine in inputs.wanted.former)
 
@@ -201,7 +203,7 @@ def join(member: MemberSpec, peers: PeerUrls, inputs: PlanningInput) -> Iterator
         else ()
     )
     yield from readied
-    disabled = not (host and host.service.enabled) or any(
+    disabled = not (host and host.is_enabled) or any(
         isinstance(each, DisableService) for each in readied
     )
     if state is MemberState.ABSENT:
@@ -209,7 +211,7 @@ def join(member: MemberSpec, peers: PeerUrls, inputs: PlanningInput) -> Iterator
             yield ProbePeer(member.name, member.advertise_peer_urls, voters)
         yield AddLearner(member.name, member.advertise_peer_urls)
     if state is not MemberState.LEARNING:
-        if inputs.wanted.kind is not HostKind.LOCAL and disabled:
+        if inputs.wanted.abilities.starts_at_boot and disabled:
             yield EnableServices((member.name,))
         yield StartLearner(member.name)
     yield PromoteLearner(member.name)
@@ -242,9 +244,9 @@ def prepare(
     absent = state is MemberState.ABSENT
     if host.data.has_member and (absent or not has_own_data(member.name, host, inputs)):
         why = "a new member takes its place"
-        if is_up(host):
+        if host.is_up:
             yield DisableService(member.name, because=why)
-        yield MoveDataAside(member.name, member.paths.data, because=why)
+        yield set_aside(inputs.wanted, member.name, why)
     elif (
         host.data.has_member
         and (before := last_run_of(inputs, member.name))
@@ -257,11 +259,6 @@ def prepare(
     files = differing(joining_files(member, peers, inputs), host, inputs.recorded, inputs.now)
     if files:
         yield WriteFiles(((member.name, files),), because=f"{member.name} joins")
-
-
-def is_up(host: HostObservation) -> bool:
-    """Whether it runs, or will: systemd restarts a failed member every five seconds."""
-    return host.process is not None or host.service.active in ("active", "activating")
 
 
 def joining_files(
@@ -277,7 +274,7 @@ def joining_files(
 
 def needs_binary(wanted: ClusterSpec, host: HostObservation) -> bool:
     return (
-        wanted.kind is not HostKind.LOCAL
+        wanted.abilities.installs_binaries
         and wanted.version is not None
         and not host.has_installed(wanted.version)
     )
@@ -312,10 +309,10 @@ def clear(name: str, inputs: PlanningInput) -> Iterator[Step]:
     ):
         return
     why = f"{name} was removed"
-    if is_started(host, inputs.wanted.kind):
+    if is_started(inputs.wanted, host):
         yield DisableService(name, because=why)
     if host.data.has_member:
-        yield MoveDataAside(name, inputs.wanted.machine(name).paths.data, because=why)
+        yield set_aside(inputs.wanted, name, why)
     machine = inputs.wanted.machine(name)
     if is_left_behind(machine, host, inputs):
         yield free_hosts(inputs, [machine])
@@ -327,23 +324,16 @@ def is_used_again(
     """Whether the service and the data belong to another member of the cluster file, which may be
     the same one with a new name, or to another cluster."""
     machine = wanted.machine(name)
-    if any(is_same_place(machine, member, wanted.kind) for member in wanted.members):
+    if any(platform_of(wanted).is_same_place(machine, member) for member in wanted.members):
         return True
     if isinstance(host.marker, Known) and is_a_strangers(host.marker.value, recorded):
         return True
     return runs_for_another(wanted, machine, host, recorded)
 
 
-def is_same_place(one: MemberSpec, other: MemberSpec, kind: HostKind) -> bool:
-    """Whether both would have the same data directory, or the same service."""
-    same_service = kind is not HostKind.LOCAL and one.service.unit == other.service.unit
-    return one.host == other.host and (one.paths.data == other.paths.data or same_service)
-
-
 def is_left_behind(machine: MemberSpec, host: HostObservation, inputs: PlanningInput) -> bool:
     """Whether the host still has files of this member that no other member needs."""
-    places = {(member.host, member.paths.config) for member in inputs.wanted.members}
-    if inputs.wanted.kind is HostKind.LOCAL or (machine.host, machine.paths.config) in places:
+    if not platform_of(inputs.wanted).needs_freeing(machine):
         return False
     return is_ours(inputs.wanted, machine, host, inputs.recorded)
 
@@ -367,7 +357,7 @@ def has_leftovers(member: MemberSpec, inputs: PlanningInput) -> bool:
     host = inputs.observed.reachable.get(member.name)
     if host is None:
         return False
-    started = is_started(host, inputs.wanted.kind)
+    started = is_started(inputs.wanted, host)
     return started or host.data.has_member or is_left_behind(member, host, inputs)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
-from etcdpilot.model.cluster import HostKind, MemberSpec
+from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.member_steps import RemoveMember, StartLearner
@@ -17,12 +17,12 @@ from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.steps import Step
 from etcdpilot.planning.data import lost_data, once_others_run
 from etcdpilot.planning.members import (
-    is_same_place,
     out_of_reach,
     replaces_on_same_host,
 )
 from etcdpilot.planning.ownership import foreign_cluster_refusals
 from etcdpilot.planning.services import leaving_but_needed
+from etcdpilot.platforms.choosing import platform_of
 
 # a healthy member may be removed before its replacement has joined
 REDUCED_REDUNDANCY = "reduced-redundancy"
@@ -166,7 +166,8 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             or inputs.observed.membership.state_of(member.name) is not MemberState.VOTING
         ):
             continue
-        if host.process is None and not host.data.has_member and not host.data.exists:
+        if not host.runs and not host.data.has_member and not host.data.exists:
+            place = platform_of(inputs.wanted).data_place(member)
             yield Refusal(
                 f"{member.name} runs on another host than {member.host}, which the cluster file names.",
                 f"{member.host} has no data of it. To move a member to another host, either copy its data there, "
@@ -174,7 +175,7 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 Remedy(
                     "To replace it, restore its old host in the cluster file, then run:",
                     Command("member replace {} --host {}", member.name, member.host),
-                    f"To move it, stop it, copy {member.paths.data} to the new host, and run this again.",
+                    f"To move it, stop it, copy {place} to the new host, and run this again.",
                 ),
                 "I7",
                 members=(member.name,),
@@ -204,7 +205,7 @@ def members_on_same_host(member: MemberSpec, inputs: PlanningInput) -> frozenset
     """Members that run on the host of `member`, according to an earlier cluster file and to the
     data."""
     former, host = inputs.wanted.former, inputs.observed.reachable.get(member.name)
-    places = {old.name for old in former if is_same_place(old, member, inputs.wanted.kind)}
+    places = {old.name for old in former if platform_of(inputs.wanted).is_same_place(old, member)}
     data = host.data.member_id if host is not None else ""
     owners = {name for name, entry in inputs.entries.items() if as_hex(entry.id) == data}
     return frozenset(places & inputs.observed.membership.names | owners)
@@ -230,13 +231,13 @@ def only_voter_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     for member in inputs.wanted.members:
         only = inputs.observed.membership.voters == {retired(member.name)}
         if only and replaces_on_same_host(member, inputs):
-            local = inputs.wanted.kind is HostKind.LOCAL
+            needs_host = inputs.wanted.abilities.needs_host
             yield Refusal(
                 f"{member.name} is the only voter, so it cannot be replaced on the same host.",
                 "It would have to leave before the new one can start there, and all data would be lost.",
                 Remedy(
                     "Add another member first:",
-                    Command("member add NAME").plus("" if local else "HOST"),
+                    Command("member add NAME").plus("HOST" if needs_host else ""),
                 ),
                 "I2",
             )
@@ -245,7 +246,10 @@ def only_voter_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 def loopback_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """A cluster with one member may have begun on the loopback address, as in a quick start."""
     members = inputs.wanted.members
-    if inputs.wanted.kind is HostKind.LOCAL or len({each.host for each in members}) == 1:
+    if (
+        not inputs.wanted.abilities.has_separate_machines
+        or len({each.host for each in members}) == 1
+    ):
         return
     for member in members:
         if all(MemberUrl.parse(url).is_loopback for url in member.advertise_peer_urls):
@@ -286,7 +290,7 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 Command("member replace {} --host HOST", member.name),
                 "Or accept",
             )
-            if inputs.wanted.kind is HostKind.LOCAL:
+            if not inputs.wanted.abilities.needs_host:
                 elsewhere = "Accept"
             yield Refusal(
                 f"{member.name} is running. Replacing it on the same host lowers the fault tolerance for a while.",

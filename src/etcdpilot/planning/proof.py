@@ -50,7 +50,7 @@ def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) ->
         name
         for name in voters
         if name in hosts
-        and hosts[name].process is not None
+        and hosts[name].runs
         and inputs.observed.etcd.status(name) != Unknown(NO_LEADER)
     }
     for step in steps:

@@ -31,11 +31,11 @@ def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
         for name, host in inputs.observed.reachable.items()
         if name not in lost and host.data.cluster_id not in inputs.recorded.former_ids
     }
-    running = tuple(name for name, host in hosts.items() if host.process is not None)
+    running = tuple(name for name, host in hosts.items() if host.runs)
     stopped = tuple(
         name
         for name, host in hosts.items()
-        if host.process is None
+        if not host.runs
         and host.data.has_member
         and host.data.cluster_id == inputs.recorded.cluster_id
     )

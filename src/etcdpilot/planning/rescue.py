@@ -103,9 +103,7 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
     elif why := operator_due(inputs):
         yield IssueOperatorCertificate(why)
     running = [
-        name
-        for name, host in observed.reachable.items()
-        if name in wanted.names and host.process is not None
+        name for name, host in observed.reachable.items() if name in wanted.names and host.runs
     ]
     if stopping := tuple(name for name in running if name in files or newer_bundle(inputs, name)):
         yield StopMembers(stopping, because=DARK)

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.consumers import Program
 from etcdpilot.model.files import Files
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -32,7 +32,6 @@ from etcdpilot.model.steps import (
     DisableService,
     EnableServices,
     InstallBinaries,
-    MoveDataAside,
     StartMembers,
     Step,
     WriteFiles,
@@ -40,12 +39,12 @@ from etcdpilot.model.steps import (
 from etcdpilot.model.upgrade_first import UPGRADE_FIRST
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.certificates import authority_steps
-from etcdpilot.planning.data import foreign, of_somebody
+from etcdpilot.planning.data import foreign, of_somebody, set_aside
 from etcdpilot.planning.files import all_changes
 from etcdpilot.planning.general_checks import OptOuts, plan_of
 from etcdpilot.planning.given import given_refusals
 from etcdpilot.planning.learners import upgrade_first
-from etcdpilot.planning.members import is_up, is_used_again, needs_binary
+from etcdpilot.planning.members import is_used_again, needs_binary
 from etcdpilot.rendering.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
 
@@ -127,7 +126,7 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
     stopping = tuple(
         name
         for name, host in observed.reachable.items()
-        if not inputs.has_restored_data(name) and is_up(host)
+        if not inputs.has_restored_data(name) and host.is_up
     )
     yield from authority_steps(inputs)
     lacking = tuple(
@@ -144,16 +143,14 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
         yield SwitchToRestoredCluster(stopping, restore.members, restore.cluster_id, inputs.because)
     leaving = [name for name in observed.reachable if name not in restore.members]
     for name in leaving:
-        if inputs.wanted.kind is not HostKind.LOCAL and observed.reachable[name].service.enabled:
+        if inputs.wanted.abilities.starts_at_boot and observed.reachable[name].is_enabled:
             yield DisableService(name, because=f"{name} is not part of the restored cluster")
     # Written before the data is moved. From now on the guard lets no member start with old data.
     if changes := changed_files(unplaced, inputs):
         yield WriteFiles(tuple(changes.items()), because=inputs.because)
     for name in (*unplaced, *leaving):
         if observed.reachable[name].data.has_member:
-            yield MoveDataAside(
-                name, inputs.wanted.machine(name).paths.data, because=inputs.because
-            )
+            yield set_aside(inputs.wanted, name, inputs.because)
     if unplaced:
         yield ActivateRestoredData(unplaced)
     yield from starting(inputs)
@@ -161,10 +158,8 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
 
 def starting(inputs: RestoreInput) -> Iterator[Step]:
     restore, observed = inputs.restore, inputs.observed
-    disabled = tuple(
-        name for name in restore.members if not observed.reachable[name].service.enabled
-    )
-    if disabled and inputs.wanted.kind is not HostKind.LOCAL:
+    disabled = tuple(name for name in restore.members if not observed.reachable[name].is_enabled)
+    if disabled and inputs.wanted.abilities.starts_at_boot:
         yield EnableServices(disabled)
     silent = tuple(
         name
@@ -234,13 +229,13 @@ def data_of_others(inputs: RestoreInput) -> Iterator[Refusal]:
         if host is None:
             continue
         if host.data.foreign:
-            yield foreign(inputs.wanted.member(name))
+            yield foreign(inputs.wanted, inputs.wanted.member(name))
         elif (
             host.data.has_member
             and isinstance(host.marker, Absent)
             and host.data.cluster_id not in known
         ):
-            yield of_somebody(inputs.wanted.member(name), host)
+            yield of_somebody(inputs.wanted, inputs.wanted.member(name), host)
 
 
 def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:

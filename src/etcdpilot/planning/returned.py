@@ -11,17 +11,17 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import DataObservation, HostObservation
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.returned import BEFORE
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.steps import DisableService, MoveDataAside, Step
-from etcdpilot.planning.adopted import started_by_hand
+from etcdpilot.model.steps import DisableService, Step
+from etcdpilot.planning.data import set_aside
 from etcdpilot.planning.destroying import is_started
 from etcdpilot.planning.members import is_used_again
+from etcdpilot.platforms.choosing import platform_of
 
 
 def returned_names(inputs: PlanningInput) -> tuple[str, ...]:
@@ -40,10 +40,10 @@ def returned_names(inputs: PlanningInput) -> tuple[str, ...]:
 def set_aside_steps(inputs: PlanningInput) -> Iterator[Step]:
     names = returned_names(inputs)
     for name in names:
-        if is_started(inputs.observed.reachable[name], inputs.wanted.kind):
+        if is_started(inputs.wanted, inputs.observed.reachable[name]):
             yield DisableService(name, because=f"it belongs to the cluster {BEFORE}")
     for name in names:
-        yield MoveDataAside(name, inputs.wanted.machine(name).paths.data, f"it is {BEFORE}")
+        yield set_aside(inputs.wanted, name, f"it is {BEFORE}")
 
 
 def once_set_aside(inputs: PlanningInput) -> PlanningInput:
@@ -59,15 +59,14 @@ def once_set_aside(inputs: PlanningInput) -> PlanningInput:
 
 
 def emptied(host: HostObservation) -> HostObservation:
-    service = replace(host.service, enabled=False, active="inactive")
     data = DataObservation(exists=False, has_member=False, foreign=False, last_index=0)
-    return replace(host, process=None, service=service, data=data, busy_ports=())
+    return replace(host.once_stopped(), data=data)
 
 
 def returned_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """An adopted member may run without a service."""
     for name in returned_names(inputs):
-        if pid := started_by_hand(inputs.wanted, inputs.observed.reachable[name]):
+        if pid := platform_of(inputs.wanted).started_by_hand(inputs.observed.reachable[name]):
             yield Refusal(
                 f"{name} runs with the data {BEFORE}, and etcdpilot cannot stop it.",
                 "It was started by hand, not by systemd.",
@@ -100,12 +99,9 @@ def with_way_to_stop_returned(plan: Plan, inputs: PlanningInput) -> Plan:
 
 def ways_to_stop(inputs: PlanningInput) -> Iterator[Advice]:
     for name in returned_names(inputs):
-        machine, process = inputs.wanted.machine(name), inputs.observed.reachable[name].process
-        if process is None:
-            continue
-        command = Command.shell("systemctl disable --now {}", machine.service.unit)
-        if inputs.wanted.kind is HostKind.LOCAL:
-            command = Command.shell("kill {}", process.pid)
-        yield Remedy(
-            f"{name} runs with the data {BEFORE}. To stop it now, run on {machine.host}:", command
-        )
+        machine, host = inputs.wanted.machine(name), inputs.observed.reachable[name]
+        if host.runs:
+            yield Remedy(
+                f"{name} runs with the data {BEFORE}. To stop it now, run on {machine.host}:",
+                platform_of(inputs.wanted).stop_command(machine, host),
+            )

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.steps import Step, WriteFiles
 from etcdpilot.model.upkeep import StartTimers, StopTimers
 from etcdpilot.planning.adopted import is_as_found, is_untouched, not_taken_over
 from etcdpilot.planning.files import all_changes
 from etcdpilot.planning.general_checks import plan_of
-from etcdpilot.rendering.schedule import enabled_timer, member_schedule, timer_unit
+from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.interface import BackupTimer
 
 WHY = "members take backups on a schedule"
 
@@ -26,20 +27,18 @@ def with_member_schedules(inputs: PlanningInput, steps: Sequence[Step]) -> tuple
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     if not inputs.recorded.members_back_up:
         return tuple(steps)
-    members = [
-        member
-        for member in wanted.members
-        if member.name in hosts
-        and not member.is_static_pod
-        and not is_as_found(wanted, hosts[member.name])
-    ]
+    timers = {
+        name: timer
+        for name, timer in timers_of(wanted).items()
+        if name in hosts
+        and not wanted.member(name).is_static_pod
+        and not is_as_found(wanted, hosts[name])
+    }
     kept = list(steps)
-    if changes := all_changes(
-        inputs, {each.name: member_schedule(wanted, each) for each in members}
-    ):
+    if changes := all_changes(inputs, {name: timer.files for name, timer in timers.items()}):
         kept.append(WriteFiles(tuple(changes.items()), because=WHY))
-    stopped = [each for each in members if hosts[each.name].file(enabled_timer(each)) is None]
-    kept += [StartTimers(names, timer) for timer, names in timers(stopped)]
+    stopped = {name: timer for name, timer in timers.items() if not hosts[name].file(timer.link)}
+    kept += [StartTimers(names, timer) for timer, names in by_name(stopped)]
     return tuple(kept)
 
 
@@ -49,8 +48,9 @@ def schedule_plan(inputs: PlanningInput, *, access_control: bool) -> Plan:
     `access_control`: whether etcd's auth is enabled, so that only its users may take snapshots.
     """
     wanted = inputs.wanted
-    files = {member.name: member_schedule(wanted, member) for member in wanted.members}
-    steps: list[Step] = [StartTimers(names, timer) for timer, names in timers(wanted.members)]
+    timers = timers_of(wanted)
+    files = {name: timer.files for name, timer in timers.items()}
+    steps: list[Step] = [StartTimers(names, timer) for timer, names in by_name(timers)]
     if changes := all_changes(inputs, files):
         steps.insert(0, WriteFiles(tuple(changes.items()), because=WHY))
     refusals = [
@@ -87,14 +87,18 @@ def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
 def unschedule_plan(inputs: PlanningInput) -> Plan:
     """Only stops the timers. Their snapshots and files stay."""
     return plan_of(
-        inputs, [StopTimers(names, timer) for timer, names in timers(inputs.wanted.members)]
+        inputs, [StopTimers(names, timer) for timer, names in by_name(timers_of(inputs.wanted))]
     )
 
 
-def timers(members: Iterable[MemberSpec]) -> list[tuple[str, tuple[str, ...]]]:
+def timers_of(wanted: ClusterSpec) -> dict[str, BackupTimer]:
+    platform = platform_of(wanted)
+    return {each.name: timer for each in wanted.members if (timer := platform.backup_timer(each))}
+
+
+def by_name(timers: dict[str, BackupTimer]) -> list[tuple[str, tuple[str, ...]]]:
     """Each timer's name, and the members that have it."""
     found: dict[str, tuple[str, ...]] = {}
-    for member in members:
-        timer = f"{timer_unit(member)}.timer"
-        found[timer] = (*found.get(timer, ()), member.name)
+    for member, timer in timers.items():
+        found[timer.name] = (*found.get(timer.name, ()), member)
     return list(found.items())

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.adoption_steps import MoveIntoService
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
-from etcdpilot.model.files import AuthorityBundle, Files, FileSpec, ProvidedFile, Text
-from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.files import AuthorityBundle, Files, FileSpec, ProvidedFile
+from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.member_steps import UpdateMember
 from etcdpilot.model.membership import MemberState
-from etcdpilot.model.observation import HostObservation, Observation, Process
+from etcdpilot.model.observation import Observation
 from etcdpilot.model.plans import PlanningInput
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps import (
@@ -25,13 +24,13 @@ from etcdpilot.model.steps import (
     WriteFiles,
 )
 from etcdpilot.model.versions import Version
-from etcdpilot.planning.adopted import comparable, is_as_found, started_by_hand
+from etcdpilot.planning.adopted import comparable, is_as_found
 from etcdpilot.planning.data import can_start, data_elsewhere, host_name, lost_data, once_others_run
 from etcdpilot.planning.members import hand_over, leader_last, needs_binary
+from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.member_files import initial_cluster
 from etcdpilot.rendering.options import member_options
-from etcdpilot.rendering.running import flag_options, options_that_differ, running_options
-from etcdpilot.rendering.unit_quoting import glob_path
+from etcdpilot.rendering.running import options_that_differ
 
 
 def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
@@ -75,15 +74,15 @@ def is_silent(member: MemberSpec, observed: Observation) -> bool:
 
 
 def enable_steps(wanted: ClusterSpec, observed: Observation) -> Iterator[EnableServices]:
-    if wanted.kind is HostKind.LOCAL:
+    if not wanted.abilities.starts_at_boot:
         return
     disabled = tuple(
         name
         for name, host in observed.reachable.items()
         if name in wanted.names
-        and not host.service.enabled
+        and not host.is_enabled
         and is_voter_or_unknown(name, observed)
-        and not started_by_hand(wanted, host)
+        and not platform_of(wanted).started_by_hand(host)
     )
     if disabled:
         yield EnableServices(disabled)
@@ -114,14 +113,15 @@ def rolling_steps(inputs: PlanningInput, changes: Files, reasons: dict[str, str]
             yield UpdateMember(name, as_hex(entry.id), member.advertise_peer_urls)
         if name in elsewhere:  # moving the data stops it
             yield from hand_over(name, inputs, names)
-            yield MoveData(name, elsewhere[name], member.paths.data, because=reasons[name])
+            place = platform_of(inputs.wanted).data_place(member)
+            yield MoveData(name, elsewhere[name], place, because=reasons[name])
         if files := changes.get(name):
             yield WriteFiles(((name, files),), because=reasons[name])
         if name not in elsewhere:
             yield from hand_over(name, inputs, names)
         if installs:
             yield InstallBinaries((name,), str(inputs.wanted.version))
-        if pid := started_by_hand(inputs.wanted, host):
+        if pid := platform_of(inputs.wanted).started_by_hand(host):
             yield MoveIntoService(name, pid, because=reasons[name])
         elif name in elsewhere:
             yield StartMembers((name,))
@@ -142,7 +142,7 @@ def restarts_alone(
             yield from rolling_steps(inputs, changes, {name: reasons[name]})
             continue
         yield from hand_over(name, inputs, sorted(inputs.wanted.names))
-        pid = started_by_hand(inputs.wanted, host)
+        pid = platform_of(inputs.wanted).started_by_hand(host)
         if pid and not is_as_found(inputs.wanted, host):  # it has the files for its service already
             yield MoveIntoService(name, pid, because=reasons[name])
         else:
@@ -162,57 +162,46 @@ def reason_to_restart(inputs: PlanningInput, name: str, changed: tuple[FileSpec,
         inputs.observed.etcd.status(name),
     )
     version = wanted.version
-    if started_by_hand(wanted, host):
+    if platform_of(wanted).started_by_hand(host):
         return "it was started by hand, and would not start again after a reboot"
-    if host.process is None:
+    if not host.runs:
         return ""
     if version is not None and isinstance(status, Known):  # else the running binary is its own
         running = status.value.version
         if Version.parse(running) != version:
             return f"it runs etcd {running}, not {version}"
-    as_found = is_as_found(wanted, host)
-    if wanted.kind is HostKind.SSH and not as_found:
-        if not host.process.executable.rpartition("/")[2].startswith("etcd"):
-            return ""  # systemd or the guard, which will start it
-        if not host.process.executable.endswith(f"/lib/etcdpilot/etcd-{version}/etcd"):
-            # Another program was installed, for example by an interrupted run.
-            return f"it still runs {host.process.executable}"
-        if isinstance(host.binary, Unknown):
-            return "its etcd program was changed after it was installed"
-    if differing := differing_options(inputs, name, host.process):
+    platform, as_found = platform_of(wanted), is_as_found(wanted, host)
+    if not as_found:
+        if not platform.has_reached_etcd(host):
+            return ""
+        if why := platform.outdated_binary(host):
+            return why
+    if differing := differing_options(inputs, name):
         return f"{listed(differing)} {'changes' if len(differing) == 1 else 'change'}"
     return "" if as_found else reason_in_files(inputs, name, changed)
 
 
 def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
-    """Files that etcd or systemd reads only when the member starts."""
+    """Files that are read only when the member starts."""
     host = inputs.observed.reachable[name]
     bundle = next((file for file in changed if is_authority(file)), None)
     if bundle is None:
         bundle = newer_bundle(inputs, name)
     if bundle is not None:
         return "its trusted authorities have changed"
-    member = inputs.wanted.member(name)
-    for file in changed:
-        if file.path.endswith(".service") and needs_restart(file, member, host):
-            return f"{file.path.rsplit('/', 1)[-1]} changed"
-    return ""
+    return platform_of(inputs.wanted).outdated_service(inputs.wanted.member(name), host, changed)
 
 
-def differing_options(inputs: PlanningInput, name: str, process: Process) -> tuple[str, ...]:
-    """Options that a restart would change, except those from the user's own environment file."""
+def differing_options(inputs: PlanningInput, name: str) -> tuple[str, ...]:
+    """Options that a restart would change."""
     wanted, member = inputs.wanted, inputs.wanted.member(name)
     options = member_options(wanted, member, initial_cluster(wanted, inputs.recorded))
-    running = running_options(process)
-    if member.service.users_env_file:
-        own = {*options, *flag_options(process.arguments)}
-        running = {option: value for option, value in running.items() if option in own}
-    if is_as_found(wanted, inputs.observed.reachable[name]):
+    host = inputs.observed.reachable[name]
+    running = platform_of(wanted).comparable_options(member, host, options)
+    if is_as_found(wanted, host):
         options, running = comparable(wanted, options), comparable(wanted, running)
     return options_that_differ(options, running, wanted.version)
 
-
-SETTING = re.compile(r"^\s*[^#;\s]", re.MULTILINE)  # a line that is not a comment
 
 # The precision of the times of files and processes.
 SAME_MOMENT = 0.05
@@ -222,11 +211,11 @@ def newer_bundle(inputs: PlanningInput, name: str) -> FileSpec | None:
     """A file of authorities that is newer than the process, after an interruption before the
     restart."""
     host = inputs.observed.reachable[name]
-    if host.process is None or not host.process.started:
+    if not host.started:
         return None
     for file in filter(is_authority, inputs.files[name]):
         there = host.file(file.path)
-        if there and host.process.started + SAME_MOMENT < there.modified <= host.machine.clock:
+        if there and host.started + SAME_MOMENT < there.modified <= host.machine.clock:
             return file
     return None
 
@@ -235,23 +224,3 @@ def is_authority(file: FileSpec) -> bool:
     return isinstance(file.content, AuthorityBundle) or (
         isinstance(file.content, ProvidedFile) and file.content.is_authority
     )
-
-
-def needs_restart(unit: FileSpec, member: MemberSpec, host: HostObservation) -> bool:
-    """Whether a changed unit would run etcd differently. Options for a first start make no
-    difference, and neither does an environment file of the user that sets nothing."""
-    there = host.file(unit.path)
-    if there is None or not isinstance(unit.content, Text):
-        return there is not None
-    before, after = without_initial(there.text), without_initial(unit.content.text)
-    if path := member.service.users_env_file:
-        theirs, line = host.file(path), f"EnvironmentFile=-{glob_path(path)}"
-        if (theirs is None or not SETTING.search(theirs.text)) and line not in before:
-            after = [each for each in after if each != line]
-    return before != after
-
-
-def without_initial(unit: str) -> list[str]:
-    return [
-        line for line in unit.splitlines() if "--initial-" not in line and "--discovery" not in line
-    ]

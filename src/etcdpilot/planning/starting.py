@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.model.certificate_steps import IssueOperatorCertificate
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.files import Files, FileSpec, Text
 from etcdpilot.model.last_run import LastRun
 from etcdpilot.model.membership import MemberState
@@ -25,7 +26,7 @@ from etcdpilot.planning.general_checks import NOTHING_TO_DO, plan_of
 from etcdpilot.planning.last_runs import behind, files_as_they_were, missing_release_refusals
 from etcdpilot.planning.services import enable_steps, start_steps
 from etcdpilot.planning.versions import install_steps
-from etcdpilot.rendering.local_script import programs_in
+from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.member_files import all_files
 
 
@@ -123,7 +124,7 @@ def files_needed_to_start(inputs: PlanningInput, had: dict[str, LastRun]) -> Fil
     needed: Files = {}
     for name, changed in all_changes(inputs, files).items():
         host = hosts[name]
-        found = tuple(file for file in changed if is_needed(file, host))
+        found = tuple(file for file in changed if is_needed(inputs.wanted, file, host))
         if not any(isinstance(file.content, Text) for file in found):
             # It starts with the files that it has. If `tls.mode` has changed, they name no
             # certificates yet.
@@ -134,11 +135,12 @@ def files_needed_to_start(inputs: PlanningInput, had: dict[str, LastRun]) -> Fil
     return needed
 
 
-def is_needed(file: FileSpec, host: HostObservation) -> bool:
+def is_needed(wanted: ClusterSpec, file: FileSpec, host: HostObservation) -> bool:
     there = host.file(file.path)
     if there is None or not isinstance(file.content, Text):
         return True
-    return programs_in(file.content.text) != programs_in(there.text)
+    platform = platform_of(wanted)
+    return platform.binaries_in(file.content.text) != platform.binaries_in(there.text)
 
 
 def is_housekeeping(plan: Plan) -> bool:

@@ -12,7 +12,7 @@ from etcdpilot.model.steps import SaveSnapshot, Step
 from etcdpilot.model.v2_api import REMOVED, loses_v2, serves_v2
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.last_runs import releases
-from etcdpilot.rendering.running import running_options
+from etcdpilot.rendering.running import options_in_force
 
 
 def serving_v2(inputs: PlanningInput) -> tuple[str, ...]:
@@ -21,7 +21,7 @@ def serving_v2(inputs: PlanningInput) -> tuple[str, ...]:
     found = []
     for member in inputs.wanted.members:
         host = inputs.observed.reachable.get(member.name)
-        options = running_options(host.process) if host and host.process else dict(member.options)
+        options = options_in_force(host) if host and host.runs else dict(member.options)
         if serves_v2(options, now.get(member.name)):
             found.append(member.name)
     return tuple(found)

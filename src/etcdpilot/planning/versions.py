@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, Directory, HostKind
+from etcdpilot.model.cluster import ClusterSpec, Directory
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.last_run import LastRun
 from etcdpilot.model.membership import MemberState
@@ -45,7 +45,7 @@ def install_steps(
     wanted: ClusterSpec, observed: Observation, had: dict[str, LastRun] | None = None
 ) -> Iterator[InstallBinaries]:
     """Install the wanted release on hosts. `had`: members that start with their last release."""
-    if wanted.kind is HostKind.LOCAL or wanted.version is None:
+    if not wanted.abilities.installs_binaries or wanted.version is None:
         return
     lacking: dict[Version, list[str]] = {}
     for name, host in observed.reachable.items():
@@ -188,7 +188,7 @@ def joining_refusals(
 
 def command(wanted: ClusterSpec, release: Version) -> Advice:
     """The command that upgrades to this release. For members on this machine, it finds etcd."""
-    named = isinstance(wanted.source, Directory) and wanted.kind is not HostKind.LOCAL
+    named = isinstance(wanted.source, Directory) and not wanted.abilities.runs_binaries_in_place
     directory = "--etcd-dir DIR" if named else ""
     return Remedy(Command("upgrade {}", release).plus(directory))
 

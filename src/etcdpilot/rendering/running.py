@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 from etcdpilot.model.etcd_option_table import OptionKind
 from etcdpilot.model.etcd_options import available, check_value, option, translated
-from etcdpilot.model.observation import Process
+from etcdpilot.model.observation import HostObservation, Process
 from etcdpilot.model.v2_api import ENABLE_V2, serves_v2
 from etcdpilot.model.versions import Version
 from etcdpilot.rendering.options import is_bootstrap_only
@@ -29,6 +29,11 @@ def running_options(process: Process) -> dict[str, str]:
     if process.directory and "data-dir" in options:
         options["data-dir"] = posixpath.join(process.directory, options["data-dir"])
     return options
+
+
+def options_in_force(host: HostObservation) -> dict[str, str]:
+    """Empty if the member does not run."""
+    return running_options(host.process) if host.process else {}
 
 
 # Sections of a configuration file, and how their keys begin as options.

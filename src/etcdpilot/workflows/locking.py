@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 from etcdpilot.applying.locking import HeldLock, interrupted, locked_hosts
 from etcdpilot.hosts.lock import Lock
-from etcdpilot.model.cluster import HostKind
+from etcdpilot.model.abilities import LockPlace
 from etcdpilot.state.directory import LockedState, state_home
 from etcdpilot.state.lock import locked, owner_line
 from etcdpilot.state.records import CONTROLLER
@@ -45,9 +45,8 @@ async def hosts_locked(
     Every change on hosts or through etcd then first checks the lock, and raises LockLost if it is
     lost. `without`: members whose machines are gone, which do not count for the majority.
     """
-    expires = context.wanted.kind is not HostKind.LOCAL
     doing = state.command
-    async with lock_of(context, doing, without, expires=expires) as held:
+    async with lock_of(context, doing, without) as held:
         if held.before is not None:
             then = (
                 "This command continues it."
@@ -57,7 +56,8 @@ async def hosts_locked(
             tell_on_stderr(
                 f"An earlier command ({held.before.owner}) {interrupted(held.before)}. {then}"
             )
-            if expires:  # the journal of a local cluster has that step already
+            # A lock of the kernel was held from this state directory, whose journal has the step.
+            if context.wanted.abilities.lock is not LockPlace.KERNEL:
                 context.taken_over = held.before
         context.lock, context.connection.before_change = held, held.confirm
         try:
@@ -67,19 +67,24 @@ async def hosts_locked(
 
 
 def lock_of(
-    context: ClusterContext,
-    doing: str,
-    without: frozenset[str],
-    *,
-    expires: bool,
+    context: ClusterContext, doing: str, without: frozenset[str]
 ) -> AbstractAsyncContextManager[HeldLock]:
-    """On the hosts, or for external clusters in the cluster itself."""
     owner = owner_line(doing, context.clock.now())
-    if not context.wanted.has_hosts:
-        from etcdpilot.workflows.key_lock import locked_cluster
+    match context.wanted.abilities.lock:
+        case LockPlace.KERNEL:
+            return lock_on_hosts(context, owner, without, expires=False)
+        case LockPlace.HOSTS:
+            return lock_on_hosts(context, owner, without, expires=True)
+        case LockPlace.ETCD:
+            from etcdpilot.workflows.key_lock import locked_cluster
 
-        file = state_home() / "locks" / context.identity.cluster_id
-        return locked_cluster(context.connection, owner, context.clock, file, tell_on_stderr)
+            file = state_home() / "locks" / context.identity.cluster_id
+            return locked_cluster(context.connection, owner, context.clock, file, tell_on_stderr)
+
+
+def lock_on_hosts(
+    context: ClusterContext, owner: str, without: frozenset[str], *, expires: bool
+) -> AbstractAsyncContextManager[HeldLock]:
     identity = context.state.identity()
     voters = (
         frozenset(dict(identity.member_ids))

@@ -1,0 +1,32 @@
+"""Tells by a marker or by data whether something belongs to this cluster."""
+
+from __future__ import annotations
+
+import hashlib
+
+from etcdpilot.model.cluster import ClusterSpec
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.observation import HostObservation, InstalledEtcd, Marker
+from etcdpilot.model.recorded_state import RecordedState
+
+
+def is_a_strangers(marker: Marker, recorded: RecordedState) -> bool:
+    if not marker.cluster_id and marker.token_hash in recorded.tried:
+        return False
+    if any(each.token_hash == marker.token_hash for each in recorded.former):
+        return False  # this cluster's own, from before it was restored
+    return marker.token_hash != hashlib.sha256(recorded.token.encode()).hexdigest()
+
+
+def belongs_to(wanted: ClusterSpec, etcd: InstalledEtcd, recorded: RecordedState) -> bool:
+    """Decided by the marker in its unit, or by its data."""
+    if isinstance(etcd.marker, Known):
+        return etcd.marker.value.cluster == wanted.name and not is_a_strangers(
+            etcd.marker.value, recorded
+        )
+    known = {recorded.cluster_id, *(former.cluster_id for former in recorded.former)}
+    return recorded.formed and etcd.cluster_id in known - {""}
+
+
+def has_adopted_data(wanted: ClusterSpec, host: HostObservation) -> bool:
+    return wanted.adopted is not None and host.data.cluster_id == wanted.adopted.cluster_id

@@ -1,0 +1,18 @@
+"""The platform of a cluster."""
+
+from __future__ import annotations
+
+from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.platforms.interface import Platform
+from etcdpilot.platforms.local import LocalProcesses
+from etcdpilot.platforms.systemd import SystemdServices
+
+
+def platform_of(wanted: ClusterSpec) -> Platform:
+    """Of an external cluster no host is observed and no file is rendered, so no answer of its
+    platform leads to a step."""
+    match wanted.kind:
+        case HostKind.LOCAL:
+            return LocalProcesses(wanted)
+        case HostKind.SSH | HostKind.EXTERNAL:
+            return SystemdServices(wanted)

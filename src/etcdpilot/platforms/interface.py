@@ -1,0 +1,159 @@
+"""What the planner may know about how a member runs. It reads no paths, units or processes itself.
+
+What a platform can do at all is in `model/abilities.py`, and its I/O is in `drivers/`.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from etcdpilot.model.advice import Command
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.files import FileSpec
+from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.observation import HostObservation
+from etcdpilot.model.plans import PlanningInput, Refusal
+from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.rendering.options import Options
+
+
+@dataclass(frozen=True, slots=True)
+class BackupTimer:
+    """`link`: a file that exists while it is enabled. `snapshots`: where it writes."""
+
+    name: str
+    files: tuple[FileSpec, ...]
+    link: str
+    snapshots: str
+
+
+@dataclass(frozen=True)
+class Platform(ABC):
+    wanted: ClusterSpec
+
+    # What a member consists of.
+
+    @abstractmethod
+    def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
+        """Those that start etcd with these options."""
+
+    @abstractmethod
+    def backup_timer(self, member: MemberSpec) -> BackupTimer | None:
+        """None without the ability `has_timers`."""
+
+    @abstractmethod
+    def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
+        """All that etcdpilot may have written for it. `files`: those that it has now."""
+
+    @abstractmethod
+    def data_place(self, member: MemberSpec) -> str:
+        """Where the cluster file wants its data."""
+
+    @abstractmethod
+    def marker_place(self, member: MemberSpec) -> str: ...
+
+    @abstractmethod
+    def as_last_run(self, member: MemberSpec, run: LastRun) -> MemberSpec:
+        """The member with the binaries of that run."""
+
+    @abstractmethod
+    def binaries_in(self, text: str) -> str:
+        """The binaries that one of its files selects; empty if it selects none."""
+
+    # What differs from the cluster file.
+
+    @abstractmethod
+    def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
+        """Where its data is now. Empty if that is unknown, or if data never moves."""
+
+    @abstractmethod
+    def comparable_options(
+        self, member: MemberSpec, host: HostObservation, wanted: Options
+    ) -> dict[str, str]:
+        """Those of the running member that etcdpilot is responsible for."""
+
+    @abstractmethod
+    def has_reached_etcd(self, host: HostObservation) -> bool:
+        """False while the process of a member still prepares the start of etcd."""
+
+    @abstractmethod
+    def outdated_binary(self, host: HostObservation) -> str:
+        """Why a running member must restart although it reports the wanted release, or empty."""
+
+    @abstractmethod
+    def outdated_service(
+        self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
+    ) -> str:
+        """Why it must restart for these files although its options stay, or empty."""
+
+    # Whose a service or a place is.
+
+    @abstractmethod
+    def has_service(self, host: HostObservation) -> bool:
+        """Whether something runs or can start its data, whoever has installed that."""
+
+    @abstractmethod
+    def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
+        """Whether the service itself says that it was written for this cluster."""
+
+    @abstractmethod
+    def has_foreign_service(
+        self, member: MemberSpec, host: HostObservation, recorded: RecordedState
+    ) -> bool:
+        """Whether another cluster uses the service with this member's name."""
+
+    @abstractmethod
+    def started_by_hand(self, host: HostObservation) -> int:
+        """The process of an adopted member that runs without a service; 0 if there is none."""
+
+    @abstractmethod
+    def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
+        """Whether both would have the same data, or the same service."""
+
+    @abstractmethod
+    def needs_freeing(self, former: MemberSpec) -> bool:
+        """Whether the files of a former member are removed. Never if a member still needs them."""
+
+    # What stands in the way.
+
+    @abstractmethod
+    def occupation(self, inputs: PlanningInput) -> tuple[Refusal, frozenset[str]] | None:
+        """If other etcds use what members need: one refusal, and those members."""
+
+    @abstractmethod
+    def start_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        """It could not start here as the cluster file describes it."""
+
+    @abstractmethod
+    def option_refusals(
+        self, member: MemberSpec, host: HostObservation, options: Options
+    ) -> Iterator[Refusal]:
+        """Something that etcdpilot does not write contradicts these options."""
+
+    @abstractmethod
+    def stop_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        """It seems to be stopped, but runs in a way that `stop` does not reach."""
+
+    @abstractmethod
+    def removal_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        """It has no marker, but is installed in a way that `remove` does not reach."""
+
+    # What a person would type where the member runs.
+
+    @abstractmethod
+    def log_command(self, member: MemberSpec) -> Command: ...
+
+    @abstractmethod
+    def stop_command(self, member: MemberSpec, host: HostObservation) -> Command:
+        """For a member that runs. It stays stopped."""
+
+    @abstractmethod
+    def set_aside_command(self, member: MemberSpec) -> Command: ...

@@ -1,0 +1,52 @@
+"""What local processes and systemd services have in common: directories and ports."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.model.advice import Command
+from etcdpilot.model.cluster import MemberSpec
+from etcdpilot.model.files import FileSpec, InstalledFile
+from etcdpilot.model.observation import HostObservation
+from etcdpilot.model.plans import PlanningInput, Refusal
+from etcdpilot.platforms.interface import Platform
+from etcdpilot.rendering.schedule import enabled_timer, member_schedule
+
+
+class HostPlatform(Platform):
+    def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
+        own = (file for file in files if not isinstance(file.content, InstalledFile))
+        paths = (file.path for file in (*own, *member_schedule(self.wanted, member)))
+        return tuple(dict.fromkeys((*paths, enabled_timer(member), member.paths.env_file)))
+
+    def data_place(self, member: MemberSpec) -> str:
+        return member.paths.data
+
+    def marker_place(self, member: MemberSpec) -> str:
+        return member.paths.marker
+
+    def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
+        return (one.host, one.paths.data) == (other.host, other.paths.data)
+
+    def start_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        """Another program listens on one of its ports. While a member starts or stops, its last
+        process may still do so."""
+        if not host.busy_ports or host.is_up or host.service.is_stopping:
+            return
+        if self.started_by_hand(host):
+            return
+        if renamed := tuple(self.stop_refusals(inputs, member, host)):
+            yield from renamed
+            return
+        ports = ", ".join(str(port) for port in host.busy_ports)
+        yield Refusal(
+            f"Port {ports} of {member.host} is already in use, but {member.name} needs it.",
+            "Another program listens there.",
+            f"Stop that program, or change client-port or peer-port of {member.name} in the cluster file.",
+            members=(member.name,),
+        )
+
+    def set_aside_command(self, member: MemberSpec) -> Command:
+        return Command.shell("mv -T {} {}", member.paths.data, f"{member.paths.data}.old")

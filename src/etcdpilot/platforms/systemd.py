@@ -1,0 +1,166 @@
+"""Members as systemd services, each on its own machine."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.model.advice import Command
+from etcdpilot.model.cluster import MemberSpec
+from etcdpilot.model.files import FileSpec, Text
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.observation import HostObservation
+from etcdpilot.model.plans import PlanningInput, Refusal
+from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.platforms.belonging import belongs_to, has_adopted_data
+from etcdpilot.platforms.interface import BackupTimer
+from etcdpilot.platforms.on_hosts import HostPlatform
+from etcdpilot.platforms.other_etcds import of_other_etcds, others_in_the_way, renamed_service
+from etcdpilot.platforms.units import environment_refusals, needs_restart
+from etcdpilot.rendering.env_file import env_file
+from etcdpilot.rendering.marker import controller_path
+from etcdpilot.rendering.options import Options, split
+from etcdpilot.rendering.running import flag_options, options_in_force
+from etcdpilot.rendering.schedule import enabled_timer, member_schedule, on_members, timer_unit
+from etcdpilot.rendering.unit import is_unit_of, unit, unit_path
+
+DATA_DIR = re.compile(r"""(?:^\s*ETCD_DATA_DIR=|--data-dir=)["']?([^"'\s\\]+)""", re.MULTILINE)
+
+
+class SystemdServices(HostPlatform):
+    def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
+        """Only root can read the env file, because it contains the cluster token."""
+        environment, flags = split(options, member.service.style)
+        text = Text(unit(self.wanted, member, environment, flags))
+        service = FileSpec(unit_path(member), 0o644, "root", text)
+        if not environment:
+            return (service,)
+        return (
+            FileSpec(member.paths.env_file, 0o600, "root", Text(env_file(environment))),
+            service,
+        )
+
+    def backup_timer(self, member: MemberSpec) -> BackupTimer:
+        return BackupTimer(
+            name=f"{timer_unit(member)}.timer",
+            files=member_schedule(self.wanted, member),
+            link=enabled_timer(member),
+            snapshots=on_members(self.wanted).directory,
+        )
+
+    def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
+        return (*super().installed_paths(member, files), controller_path(self.wanted.name))
+
+    def as_last_run(self, member: MemberSpec, run: LastRun) -> MemberSpec:
+        """The path of the binaries never changes. The recorded one may come from etcd's user, and
+        systemd runs a binary with a leading plus sign as root."""
+        return member
+
+    def binaries_in(self, text: str) -> str:
+        """The unit names a symlink, which the installation switches."""
+        return ""
+
+    def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
+        """From its running process, or else from the files that start it."""
+        if host.runs:
+            return options_in_force(host).get("data-dir", "").rstrip("/")
+        files = (host.file(member.paths.env_file), host.file(unit_path(member)))
+        matches = (DATA_DIR.search(file.text) for file in files if file)
+        return next((match[1].rstrip("/") for match in matches if match), "")
+
+    def comparable_options(
+        self, member: MemberSpec, host: HostObservation, wanted: Options
+    ) -> dict[str, str]:
+        """Without those from the user's own environment file."""
+        running = options_in_force(host)
+        if host.process is None or not member.service.users_env_file:
+            return running
+        own = {*wanted, *flag_options(host.process.arguments)}
+        return {option: value for option, value in running.items() if option in own}
+
+    def has_reached_etcd(self, host: HostObservation) -> bool:
+        """Before that, the process is systemd or the guard."""
+        return executable_of(host).rpartition("/")[2].startswith("etcd")
+
+    def outdated_binary(self, host: HostObservation) -> str:
+        if not executable_of(host).endswith(f"/lib/etcdpilot/etcd-{self.wanted.version}/etcd"):
+            # Another one was installed, for example by an interrupted run.
+            return f"it still runs {executable_of(host)}"
+        if isinstance(host.binary, Unknown):
+            return "its etcd program was changed after it was installed"
+        return ""
+
+    def outdated_service(
+        self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
+    ) -> str:
+        for file in changed:
+            if file.path.endswith(".service") and needs_restart(file, member, host):
+                return f"{file.path.rsplit('/', 1)[-1]} changed"
+        return ""
+
+    def has_service(self, host: HostObservation) -> bool:
+        own = (etcd for etcd in host.etcds if etcd.member_id == host.data.member_id)
+        return host.runs or bool(host.service.fragment) or any(e.running or e.unit for e in own)
+
+    def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
+        there = host.file(unit_path(member))
+        return there is not None and is_unit_of(self.wanted.name, there.text)
+
+    def has_foreign_service(
+        self, member: MemberSpec, host: HostObservation, recorded: RecordedState
+    ) -> bool:
+        named = (etcd for etcd in host.etcds if etcd.unit == f"{member.service.unit}.service")
+        return not all(belongs_to(self.wanted, etcd, recorded) for etcd in named)
+
+    def started_by_hand(self, host: HostObservation) -> int:
+        """After an interruption, its host may already have the files for its service."""
+        if not has_adopted_data(self.wanted, host) or host.runs:
+            return 0
+        own = (etcd for etcd in host.etcds if etcd.member_id == host.data.member_id)
+        return next((etcd.pid for etcd in own if etcd.running and not etcd.unit), 0)
+
+    def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
+        same_service = (one.host, one.service.unit) == (other.host, other.service.unit)
+        return same_service or super().is_same_place(one, other)
+
+    def needs_freeing(self, former: MemberSpec) -> bool:
+        in_use = {(member.host, member.paths.config) for member in self.wanted.members}
+        return (former.host, former.paths.config) not in in_use
+
+    def occupation(self, inputs: PlanningInput) -> tuple[Refusal, frozenset[str]] | None:
+        found = [each for one in self.wanted.members for each in others_in_the_way(inputs, one)]
+        if not found:
+            return None
+        return of_other_etcds(self.wanted, found), frozenset(each.member.name for each in found)
+
+    def option_refusals(
+        self, member: MemberSpec, host: HostObservation, options: Options
+    ) -> Iterator[Refusal]:
+        return environment_refusals(member, host, options)
+
+    def stop_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        return renamed_service(self.wanted, member, host, inputs.recorded)
+
+    def removal_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        if any(belongs_to(self.wanted, etcd, inputs.recorded) for etcd in host.etcds):
+            yield Refusal(
+                f"{member.name} was installed with other paths than those in the cluster file.",
+                f"{member.paths.config} on {member.host} is empty, but {self.wanted.name} has a service there.",
+                "Restore the previous paths in the cluster file, then run this again.",
+                "I24",
+            )
+
+    def log_command(self, member: MemberSpec) -> Command:
+        return Command.shell("journalctl -u {}", member.service.unit)
+
+    def stop_command(self, member: MemberSpec, host: HostObservation) -> Command:
+        return Command.shell("systemctl disable --now {}", member.service.unit)
+
+
+def executable_of(host: HostObservation) -> str:
+    return host.process.executable if host.process else ""
