@@ -252,7 +252,7 @@ def troubleshooting_page() -> str:
     """Every cause that etcdpilot finds in the log of a member that does not start."""
     rows: dict[str, list[str]] = {}
     for cause in CAUSES:
-        lines = [code(line) for line in log_lines(cause.pattern.pattern)]
+        lines = [code(line) for line in log_lines(cause.pattern)]
         rows.setdefault(escape(str(cause.todo)), []).extend(lines)
     found = [("<br>".join(dict.fromkeys(lines)), todo) for todo, lines in rows.items()]
     return f"{TROUBLESHOOTING}\n\n{table(('etcd logs', 'What to do'), found)}\n"

@@ -27,6 +27,7 @@ from etcdpilot.model.observation import (
     ServiceObservation,
 )
 from etcdpilot.model.plans import Plan
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.model.versions import Version
 
 NOW = datetime(2026, 12, 17, 12, tzinfo=UTC)
@@ -35,7 +36,7 @@ MIB, GIB = 2**20, 2**30
 CLUSTER_ID = 0xC1
 FAST = Histogram(((0.001, 900), (0.002, 995), (0.004, 1000), (0.008, 1000)))
 REFUSED = Unknown("Connection refused")
-SILENT = Unknown("no connection within 0.7 s")
+SILENT = Unknown("no connection within 0.7 s", kind=NoAnswer.HANGING)
 NO_LEADER = Unknown("etcdserver: no leader")
 
 

@@ -19,6 +19,7 @@ from etcdpilot.console.errors import show
 from etcdpilot.console.selecting import default_state
 from etcdpilot.model.codes import EXPLANATIONS
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.plans import Refusal
 
 ROOT = Path(__file__).parents[2]
 SOURCE = Path(etcdpilot.__file__).parent
@@ -137,7 +138,7 @@ def test_an_error_with_a_code_names_the_command_that_explains_it(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("sys.argv", ["etcdpilot", "apply"])
-    show(Refused("The cluster would lose quorum. [I2]", remedy="Wait."))
+    show(Refusal("The cluster would lose quorum.", "", "Wait.", "I2").error)
     assert capsys.readouterr().err.splitlines()[-1] == "  More about I2: etcdpilot explain I2"
 
 

@@ -31,6 +31,7 @@ from etcdpilot.model.plans import PlannedStep, Refusal
 from etcdpilot.model.returned import ReturnedMember
 from etcdpilot.model.status import Backups, MissingSchedule
 from etcdpilot.model.steps import RestartMember
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing import consumers
 from etcdpilot.observing.causes import cause_in
 from etcdpilot.observing.evidence import assigned
@@ -327,7 +328,12 @@ FAULTS: dict[str, Fault] = {
     ),
     "its certificate is gone": (
         cluster_evidence(
-            dead(2, Unknown("it cannot read its own certificate or key")),
+            dead(
+                2,
+                Unknown(
+                    "it cannot read its own certificate or key", kind=NoAnswer.WITHOUT_CERTIFICATE
+                ),
+            ),
             findings=(
                 Finding("TLS-009", Severity.ERROR, "m2", "server.crt is missing.", "", "Write it."),
             ),

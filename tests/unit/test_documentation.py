@@ -127,7 +127,7 @@ def commands_in(page: Path) -> Iterator[str]:
 
 @pytest.mark.parametrize("page", FOR_USERS, ids=page_id)
 def test_every_command_on_a_page_exists(page: Path) -> None:
-    wrong = {command: problem(command.split(), "`") for command in commands_in(page)}
+    wrong = {command: problem(command.split(), whole=False) for command in commands_in(page)}
     assert {command: what for command, what in wrong.items() if what} == {}
 
 
@@ -244,7 +244,7 @@ def test_every_test_that_checks_a_promise_exists() -> None:
 
 
 def test_every_log_line_on_the_troubleshooting_page_is_recognised() -> None:
-    lines = [line for cause in CAUSES for line in log_lines(cause.pattern.pattern)]
+    lines = [line for cause in CAUSES for line in log_lines(cause.pattern)]
     assert [line for line in lines if not cause_in([f"{line}: x"])] == []
 
 

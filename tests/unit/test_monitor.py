@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import os
 import re
+import shlex
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
@@ -148,7 +149,7 @@ def test_every_alert_names_a_command_that_exists(monitored: MonitoredCluster) ->
         command = alert["annotations"]["command"]
         if command != "{{ $labels.remedy }}":  # from `doctor`, see test_doctor
             assert command.startswith("etcdpilot "), alert["alert"]
-            assert not problem(command.removeprefix("etcdpilot ").split()), command
+            assert not problem(shlex.split(command)[1:]), command
 
 
 @CLUSTERS

@@ -17,6 +17,7 @@ import pytest
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.notices import Event, Notice, NotifySpec, SentNotices
+from etcdpilot.model.selection import Selection
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange, Proposal, UpkeepPolicy
 from etcdpilot.planning.notices import new_notices
 from etcdpilot.state.directory import StateFolder
@@ -55,14 +56,19 @@ def test_each_problem_and_proposal_is_reported_once_and_so_is_its_end() -> None:
 def test_the_command_in_a_message_takes_any_path_as_one_word() -> None:
     proposal = Proposal(AutomaticChange(Action.NOSPACE), (), "/x/my $(id)/nospace.json")
     (notice,) = new_notices(UpkeepRecord(), [proposal], SentNotices())
-    assert notice.remedy.endswith("etcdpilot apply '/x/my $(id)/nospace.json'")
+    assert str(notice.remedy).endswith("etcdpilot apply '/x/my $(id)/nospace.json'")
 
 
 def cluster(folder: Path, way: NotifySpec, trouble: Trouble = FULL) -> Any:
     state = StateFolder(folder / "state")
     state.note(TASKS, record(Outcome.FAILED, trouble))
     wanted = SimpleNamespace(name="prod")
-    return SimpleNamespace(state=state, policy=UpkeepPolicy(notify=way), wanted=wanted)
+    return SimpleNamespace(
+        state=state,
+        policy=UpkeepPolicy(notify=way),
+        wanted=wanted,
+        selection=Selection("/srv/my prod.yaml"),
+    )
 
 
 async def test_a_notification_command_is_repeated_only_if_it_failed(

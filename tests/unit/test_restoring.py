@@ -131,7 +131,7 @@ def test_a_restore_says_how_to_free_hosts_that_the_cluster_file_has_exchanged() 
 
     back = (ReturnedMember(earlier("a"), "1f"),)
     (finding,) = returned_members(ClusterEvidence("dev", inputs.now, (), NOT_ASKED, returned=back))
-    assert finding.remedy.endswith("etcdpilot destroy --host HOST")
+    assert str(finding.remedy).endswith("etcdpilot destroy --host HOST")
 
 
 @settings(deadline=None, max_examples=examples(40))
@@ -361,7 +361,7 @@ def test_a_restore_explains_how_to_keep_the_primary_of_patroni():
         "etcdpilot ctl -- del /service/batman/leader",
         "start Patroni on",
     ]
-    places = [text.index(f"{number}. {step}") for number, step in enumerate(steps, 1)]
+    places = [str(text).index(f"{number}. {step}") for number, step in enumerate(steps, 1)]
     assert places == sorted(places)
     assert "stop every kube-apiserver" in text
 
@@ -370,7 +370,7 @@ def test_keys_in_a_snapshot_are_quoted_in_suggested_commands():
     """The commands contain names of keys. Any user who can write keys can choose such a name."""
     programs = Programs(patroni=("/a/$(id)",))
     for lines in (programs.before_restore, programs.after_restore):
-        assert any(line.endswith("ctl -- del '/a/$(id)/leader'") for line in lines)
+        assert any(str(line).endswith("ctl -- del '/a/$(id)/leader'") for line in lines)
 
 
 def test_a_restore_warns_that_a_snapshot_has_no_keys_of_the_v2_api():

@@ -18,6 +18,7 @@ from etcdpilot.applying.client_files import (
     owner_of,
     write_files,
 )
+from etcdpilot.model.advice import Command
 from etcdpilot.model.certificates import (
     CertificateFacts,
     CertificateSpec,
@@ -165,7 +166,9 @@ def signer(wanted: ClusterSpec, state: StateFolder):  # type: ignore[no-untyped-
         raise SpecError(
             f"No certificate authority of {wanted.name} was found.",
             why=f"Its key is not in {state.root}.",
-            remedy="Create the cluster first (etcdpilot apply), or pass its state directory with --state DIR.",
+            remedy="Create the cluster first ("
+            + Command("apply")
+            + "), or pass its state directory with --state DIR.",
         ) from None
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.certificates import files_of
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
+from etcdpilot.model.advice import Command
 from etcdpilot.model.consumer_steps import UpdateConsumer
 from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec
 from etcdpilot.model.errors import HostFailed, StalePlanError
@@ -143,7 +144,11 @@ def changed_settings(
         yield FileToWrite(consumer.file, 0o600 if access.password else 0o644, "", data)
 
 
-RESUME = " Also run `patronictl resume`, because its automatic failover may be paused."
+RESUME = (
+    " Also run "
+    + Command.shell("patronictl resume")
+    + ", because its automatic failover may be paused."
+)
 
 
 async def until_it_works(
@@ -159,7 +164,7 @@ async def until_it_works(
                 why=f"{why}\nOther programs and the cluster were not changed after that.",
                 remedy="Read the log of the program, and correct the cause. Then run the same command again. It checks this "
                 "program first.\nTo change the cluster before the program works, remove the program from `consumers` in the "
-                f"cluster file.{RESUME if consumer.pauses else ''}",
+                "cluster file." + (RESUME if consumer.pauses else ""),
             )
         yield f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}"
         await asyncio.sleep(AGAIN_SECONDS)

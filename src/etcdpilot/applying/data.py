@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.steps import FreeHosts, MoveData, MoveDataAside, RenameData
 from etcdpilot.state.records import KEPT_DATA, KeptData
@@ -48,11 +49,11 @@ async def move(step: MoveData, context: StepContext) -> None:
     try:
         await host.move_data(step.before, step.path, time_suffix(context), user=service.user)
     except HostFailed as error:
-        replace = (
-            f"If the data is lost, replace the member:\n    etcdpilot member replace {step.member}"
+        replace = Remedy(
+            "If the data is lost, replace the member:", Command("member replace {}", step.member)
         )
         raise HostFailed(
-            step.member, error.what, why=error.why, remedy=error.remedy or replace
+            step.member, error.what, why=error.why, remedy=error.advice or replace
         ) from error
 
 

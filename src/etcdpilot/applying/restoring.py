@@ -21,6 +21,7 @@ from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.raising import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.comparison import is_quick_to_hash
 from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed, Refused
@@ -54,7 +55,7 @@ def record(context: StepContext) -> Restore:
     if found is None:
         raise Refused(
             "There is no interrupted restore to continue.",
-            remedy="To start a restore:\n    etcdpilot restore FILE",
+            remedy=Remedy("To start a restore:", Command("restore FILE")),
         )
     return found
 
@@ -132,7 +133,9 @@ def refuse_strays(names: set[str], restore: Restore) -> None:
             f"These old members still run: {', '.join(sorted(names))}. No data was replaced, but the other members "
             "may already be stopped.",
             why="All old members must be stopped, because they could join the restored cluster or continue next to it.",
-            remedy=f"Stop them on their hosts, then continue:\n    etcdpilot {restore.verb}",
+            remedy=Remedy(
+                "Stop them on their hosts, then continue:", Command.recorded(restore.verb)
+            ),
         )
 
 
@@ -252,6 +255,6 @@ def require_healthy(found: Health, members: tuple[str, ...]) -> None:
     if failed:
         raise ClusterFailed(
             "The restored cluster failed a check.",
-            why="\n".join(f"{proof.title}: {proof.why}" for proof in failed),
-            remedy="Solve this, then run this again to continue:\n    etcdpilot restore",
+            why="\n".join(f"{proof.title}: " + str(proof.why) for proof in failed),
+            remedy=Remedy("Solve this, then run this again to continue:", Command("restore")),
         )

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.signing import opened
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.certificates import CertificateSpec
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
@@ -89,8 +90,11 @@ def all_listeners(
     def too_late(reason: str) -> ClusterFailed:
         return ClusterFailed(
             f"{reason[0].upper()}{reason[1:]}.",
-            remedy="Nothing was changed by this step. Restart that member:\n    etcdpilot restart --member NAME\n"
-            "Then run the same command again.",
+            remedy=Remedy(
+                "Nothing was changed by this step. Restart that member:",
+                Command("restart --member NAME"),
+                "Then run the same command again.",
+            ),
         )
 
     return until(wrong, context.clock, DEADLINE, late=too_late)

@@ -4,18 +4,18 @@ reason."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.observing.causes import hides_another, passes
+from etcdpilot.observing.causes import FoundCause, Outlook
 from etcdpilot.observing.members import ask, ask_only, membership
 from etcdpilot.observing.peer_rejection import diagnose_peer_rejection
 from etcdpilot.observing.services import why_not_running
@@ -56,19 +56,18 @@ async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator
             now = context.clock.monotonic()
             why.ask(silent)
             if why.is_told():
-                lasting = [
-                    name for name in silent if name in why.causes and not passes(why.causes[name])
-                ]
+                lasting = [name for name in silent if name in why.lasting]
                 known_since = (known_since or now) if explains(lasting, silent, context) else None
                 yield waiting_for(names, silent, why.causes, observed)
             if known_since is not None and now - known_since >= why.stands:
-                raise did_not_start(why.causes)
+                raise did_not_start(why.causes, why.todos)
             overdue = now - began - context.wanted.abilities.start_seconds
             if overdue > 0 and for_data is None:
                 for_data = await time_for_data(context, *silent)
             if overdue > (for_data or 0):
                 raise did_not_start(
-                    {name: why.causes.get(name) or reason(observed, name) for name in silent}
+                    {name: why.causes.get(name) or reason(observed, name) for name in silent},
+                    why.todos,
                 )
             await context.clock.sleep(pause)
             pause = min(pause * 1.3, LONGEST_PAUSE)
@@ -109,6 +108,8 @@ class AskingWhy:
 
     def __init__(self, context: StepContext) -> None:
         self.causes: dict[str, str] = {}
+        self.todos: list[Advice] = []
+        self.lasting: set[str] = set()  # members whose causes do not pass by themselves
         self.stands = context.wanted.abilities.retry_seconds
         self._context, self._asked = context, context.clock.monotonic()
         self._asking: asyncio.Task[None] | None = None
@@ -134,17 +135,30 @@ class AskingWhy:
 
     async def _find(self, silent: list[str]) -> None:
         causes = await causes_of(silent, self._context)
-        unexplained = [name for name in silent if name not in causes or hides_another(causes[name])]
+        unexplained = [
+            name
+            for name in silent
+            if name not in causes or causes[name].outlook is Outlook.HIDES_ANOTHER
+        ]
         kept_out = await kept_out_causes(unexplained, self._context)
-        self.causes = causes | kept_out
+        self.causes = {name: each.sentence for name, each in causes.items()} | kept_out
+        self.todos = [each.todo for name, each in causes.items() if name not in kept_out]
+        self.lasting = {
+            *kept_out,
+            *(name for name in causes if causes[name].outlook is not Outlook.PASSES),
+        }
         self.stands = KEPT_OUT_STANDS if kept_out else self.stands
 
 
-async def causes_of(silent: list[str], context: StepContext) -> dict[str, str]:
+async def causes_of(silent: list[str], context: StepContext) -> dict[str, FoundCause]:
     if not context.wanted.has_hosts:
         return {}
     asked = (why_not_running(context.wanted.machine(name), context.hosts) for name in silent)
-    return {name: why for name, why in zip(silent, await gather_all(*asked), strict=True) if why}
+    return {
+        name: why
+        for name, why in zip(silent, await gather_all(*asked), strict=True)
+        if why.sentence
+    }
 
 
 async def kept_out_causes(silent: list[str], context: StepContext) -> dict[str, str]:
@@ -184,11 +198,13 @@ def reason(observed: EtcdObservation, name: str) -> str:
     return status.why
 
 
-def did_not_start(causes: dict[str, str]) -> ClusterFailed:
+def did_not_start(causes: dict[str, str], todos: Iterable[Advice]) -> ClusterFailed:
     return ClusterFailed(
         f"{', '.join(causes)} did not start in time.",
         why="\n".join(f"{name}: {why}." for name, why in causes.items()),
-        remedy="Solve this, then run the same command again to continue.",
+        remedy=Remedy(
+            *dict.fromkeys(todos), "Solve this, then run the same command again to continue."
+        ),
     )
 
 

@@ -191,7 +191,7 @@ def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None
             why=f"Its cluster file is {chosen.file}.",
             remedy=Remedy(
                 "Change that file and run " + Command("apply") + ", or create another cluster:",
-                Command("up {}-2 {}", wanted.name, conflicting.split(" ", 1)),
+                Command("up {}-2", wanted.name).plus("{}", conflicting.split(" ", 1)),
             ),
         )
 

@@ -109,7 +109,7 @@ def require_loopback(address: str) -> None:
             f"{address} is not a loopback address.",
             why="A local cluster can only be reached from this machine.",
             remedy="Use 127.0.0.1 or ::1; for members on other machines write a cluster file: "
-            + Command("init"),
+            + Command("init HOST…"),
         )
 
 

@@ -6,7 +6,6 @@ from __future__ import annotations
 import errno
 import json
 import os
-import re
 import sys
 
 import click
@@ -38,8 +37,8 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
             click.echo(wrapped("  ", clean(str(problem)), err=True), err=True)
     for line in indented("  ", Remedy(error.why, error.advice), err=True, cluster=cluster):
         click.echo(line, err=True)
-    if error.what.endswith("]") and (codes := re.findall(r"\[(I\d+)\]$", error.what)):
-        click.echo(f"  {more_about(codes)}", err=True)
+    if error.promise:
+        click.echo(f"  {more_about([error.promise])}", err=True)
 
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)

@@ -54,7 +54,7 @@ def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
             replacing(evidence, outliers[0])
             if outliers
             else "Save a backup of each member first, and compare them: "
-            + Command("backup diff")
+            + Command("backup diff BEFORE AFTER")
             + ". Then keep the right member, and replace the others.",
         )
 

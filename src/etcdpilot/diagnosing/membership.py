@@ -29,7 +29,10 @@ from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.unreachable import HANGING, OTHER_PROGRAM, SILENT, WITHOUT_CERTIFICATE
+from etcdpilot.model.unreachable import (
+    SILENT,
+    NoAnswer,
+)
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans import Refusal
@@ -84,7 +87,7 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
     refusal = obstacle(member.name, evidence)
     if refusal is not None:
         return f". {refusal.what}".removesuffix("."), refusal.remedy
-    if isinstance(member.status, Unknown) and member.status.why == WITHOUT_CERTIFICATE:
+    if isinstance(member.status, Unknown) and member.status.kind is NoAnswer.WITHOUT_CERTIFICATE:
         for found in evidence.findings:
             if found.rule == "TLS-009" and found.where == member.name:
                 return f": {found.what.removesuffix('.')}", found.remedy
@@ -116,24 +119,24 @@ def obstacle(name: str, evidence: ClusterEvidence) -> Refusal | None:
 
 def reason(member: MemberEvidence, evidence: ClusterEvidence) -> str:
     """The end of a sentence that begins with the URL."""
-    why = member.status.why if isinstance(member.status, Unknown) else ""
+    status = member.status if isinstance(member.status, Unknown) else Unknown("")
     if is_foreign(member):
         return "is answered by an etcd that is not this member"
     if is_somebody_else(member, evidence):
         return "is answered by another server, whose certificate was signed by another CA"
     if member.handshake is not None and member.handshake.outcome in NOT_FOR_US:
         return f"cannot be used: {member.handshake.outcome.value}"
-    if OTHER_PROGRAM in why:
+    if status.kind is NoAnswer.OTHER_PROGRAM:
         return "is answered by another program, not by etcd"
-    if "onnection refused" in why:
+    if "onnection refused" in status.why:  # the words of the operating system
         return "refuses connections, so etcd does not run there"
-    if why.startswith(HANGING) and member.accepts:
+    if status.kind is NoAnswer.HANGING and member.accepts:
         return "accepts connections but does not answer, so etcd hangs or has just started"
-    if why.startswith(HANGING):
+    if status.kind is NoAnswer.HANGING:
         return "does not answer, so the machine is off, or a firewall drops the packets"
-    if SILENT in why:
+    if status == Unknown(SILENT):
         return "does not accept connections"
-    return f"does not answer ({why})"
+    return f"does not answer ({status.why})"
 
 
 def not_reached_from_here(evidence: ClusterEvidence) -> Iterator[Finding]:

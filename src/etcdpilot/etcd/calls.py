@@ -15,14 +15,13 @@ from typing import TYPE_CHECKING, Any, Protocol
 import grpc
 import grpc.aio
 
-from etcdpilot.etcd.connection_problems import not_sent
+from etcdpilot.etcd.connection_problems import hanging, not_sent
 from etcdpilot.etcd.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError, Failure, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
 from etcdpilot.etcd.login import TokenLogin
 from etcdpilot.etcd.methods import AUTHENTICATE, Answer, Request, RpcMethod
-from etcdpilot.model.unreachable import HANGING
 
 CONNECT_SECONDS = 2.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 0.5
@@ -287,7 +286,7 @@ class Calls:
         state = await connection.wait_until_ready(within)
         self._note_lost_connections()
         if state is None:
-            raise TryFailed(not_sent(connection.endpoint, f"{HANGING} {within:.1f} s"))
+            raise TryFailed(hanging(connection.endpoint, within))
         if state is not grpc.ChannelConnectivity.READY:
             raise TryFailed(await connection.find_problem(max(0.1, until - loop.time())))
         if self.members is not None:

@@ -8,12 +8,13 @@ import os
 import socket
 import ssl
 from contextlib import suppress
+from dataclasses import replace
 
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem
 from etcdpilot.etcd.tls_context import client_context
-from etcdpilot.model.unreachable import HANGING, OTHER_PROGRAM, WITHOUT_CERTIFICATE
+from etcdpilot.model.unreachable import NoAnswer
 
 # OpenSSL's X509_V_ERR_ numbers, and its names of errors.
 NOT_YET_VALID, EXPIRED, NAME_MISMATCH, ADDRESS_MISMATCH = 9, 10, 62, 64
@@ -30,7 +31,9 @@ async def find_connection_problem(endpoint: Endpoint, tls: Tls | None, within: f
         async with asyncio.timeout(within):
             await _connect(endpoint, context, name if endpoint.secure else None)
     except TimeoutError:
-        return not_sent(endpoint, f"{HANGING} {within:.1f} s")
+        return hanging(endpoint, within)
+    except _OtherProgram:
+        return no_answer(endpoint, NoAnswer.OTHER_PROGRAM)
     except ssl.SSLCertVerificationError as error:
         return not_sent(
             endpoint,
@@ -50,6 +53,20 @@ def not_sent(endpoint: Endpoint, text: str, tls: TlsProblem | None = None) -> Fa
     return Failure(str(endpoint), "UNAVAILABLE", text, sent=False, tls=tls)
 
 
+def no_answer(endpoint: Endpoint, kind: NoAnswer, tls: TlsProblem | None = None) -> Failure:
+    return replace(not_sent(endpoint, kind.value, tls), kind=kind)
+
+
+def hanging(endpoint: Endpoint, within: float) -> Failure:
+    return replace(
+        no_answer(endpoint, NoAnswer.HANGING), text=f"no connection within {within:.1f} s"
+    )
+
+
+class _OtherProgram(Exception):
+    """The answer is not HTTP/2."""
+
+
 def _context(tls: Tls) -> ssl.SSLContext:
     context = client_context(tls.ca, tls.cert, tls.key)
     context.set_alpn_protocols(["h2"])
@@ -67,7 +84,7 @@ async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str
         if not answer:
             raise ConnectionResetError(CLOSED)
         if answer != b"\0":  # HTTP/2 begins with the length of a short frame
-            raise ConnectionError(OTHER_PROGRAM)
+            raise _OtherProgram
     finally:
         writer.close()
         with suppress(OSError):
@@ -77,7 +94,7 @@ async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str
 def _failed_handshake(endpoint: Endpoint, error: ssl.SSLError) -> Failure:
     name = error.reason or ""
     if name == "TLSV1_ALERT_INTERNAL_ERROR":  # what Go answers if it finds no certificate
-        return not_sent(endpoint, WITHOUT_CERTIFICATE, TlsProblem.OTHER)
+        return no_answer(endpoint, NoAnswer.WITHOUT_CERTIFICATE, TlsProblem.OTHER)
     if "_ALERT_" in name:
         return not_sent(
             endpoint,

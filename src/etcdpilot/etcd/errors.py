@@ -12,6 +12,7 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.unreachable import NoAnswer
 
 # "failed to connect to all addresses; last error: UNKNOWN: ipv4:10.0.1.10:2379: Failed to connect
 # to remote host: …"
@@ -50,6 +51,7 @@ class Failure:
     text: str
     sent: bool = True
     tls: TlsProblem | None = None
+    kind: NoAnswer | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "text", in_one_line(self.text))

@@ -9,7 +9,7 @@ import asyncssh
 
 from etcdpilot.hosts.host_keys import KeyChanged
 from etcdpilot.hosts.login import CONNECT_SECONDS, PASSPHRASE, SshLogin
-from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.advice import Advice, Command, mention
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.locks import printable
 
@@ -45,13 +45,13 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
                 + ssh_line(login)
                 + "\nOr accept the keys "
                 "of new hosts without a check: write `host-keys: accept-new` below hosts.ssh in the cluster "
-                "file, as " + Command("init --accept-new-host-keys") + " does.",
+                "file, as " + mention("init --accept-new-host-keys") + " does.",
             )
         case asyncssh.PermissionDenied():
             return (
                 "It accepted none of the SSH keys that were offered.",
                 "Name the private key: write `identity: PATH` below hosts.ssh in the cluster file, as "
-                + Command("init --identity PATH")
+                + mention("init --identity PATH")
                 + " does. If the login name is wrong, correct hosts.ssh.user.\nA key with a passphrase is used "
                 f"through the agent (ssh-add), or with ${PASSPHRASE}.\n" + by_hand,
             )

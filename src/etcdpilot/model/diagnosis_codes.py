@@ -219,7 +219,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "Two members have applied the same log entries, but count different revisions.",
         "That is possible only if their data differ.",
         "Save a backup of every member, compare them with "
-        + Command("backup diff")
+        + Command("backup diff BEFORE AFTER")
         + ", and replace the member that is wrong.",
     ),
     "DATA-004": Explanation(

@@ -19,6 +19,7 @@ class EtcdpilotError(Exception):
     come from hosts and etcd."""
 
     exit_code: ClassVar[int] = 1
+    promise = ""  # the code of the promise that is at stake, such as I2
 
     def __init__(self, what: str, *, why: str = "", remedy: Advice = "") -> None:
         self.what, self.why, self.advice = clean(what), clean(why), cleaned(remedy)

@@ -9,6 +9,7 @@ from typing import Generic, TypeVar
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.unreachable import NoAnswer
 
 T_co = TypeVar("T_co", covariant=True)
 
@@ -31,3 +32,4 @@ class Unknown:
 
     why: str
     remedy: Advice = ""
+    kind: NoAnswer | None = None  # if a member did not answer

@@ -70,7 +70,7 @@ class OpenOperation:
 
     @property
     def command(self) -> Command:
-        return Command("{}", self.arguments)
+        return Command(words=self.arguments)
 
 
 def operation_about(

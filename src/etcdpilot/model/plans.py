@@ -77,7 +77,9 @@ class Refusal:
     @property
     def error(self) -> Refused:
         number = f" [{self.invariant}]" if self.invariant else ""
-        return Refused(self.what + number, why=self.why, remedy=self.remedy)
+        error = Refused(self.what + number, why=self.why, remedy=self.remedy)
+        error.promise = self.invariant
+        return error
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,9 +1,16 @@
-"""Texts about failed connections to members. `doctor` recognizes them."""
+"""Why a member does not answer."""
 
 from __future__ import annotations
 
-HANGING = "no connection within"  # the beginning; a process that is paused, or a firewall
+from enum import Enum
+
 SILENT = "it does not accept connections"
-WITHOUT_CERTIFICATE = "it cannot read its own certificate or key"
 NO_LEADER = "it runs, but has no leader: there is no quorum"
-OTHER_PROGRAM = "another program answers there, not etcd"
+
+
+class NoAnswer(Enum):
+    """The failed connections that `doctor` tells apart."""
+
+    HANGING = "no connection"  # a process that is paused, or a firewall
+    WITHOUT_CERTIFICATE = "it cannot read its own certificate or key"
+    OTHER_PROGRAM = "another program answers there, not etcd"

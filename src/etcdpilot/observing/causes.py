@@ -6,8 +6,15 @@ import json
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
+from enum import Enum, auto
 
 from etcdpilot.model.advice import Advice, Command
+
+
+class Outlook(Enum):
+    LASTS = auto()
+    PASSES = auto()  # the member waits for another program, and continues by itself
+    HIDES_ANOTHER = auto()  # a handshake failed; certificates or other logs may tell why
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,13 +24,20 @@ class Cause:
     In a sentence {0} is the line, {1} the first group of the pattern.
     """
 
-    pattern: re.Pattern[str]
+    pattern: str
     sentence: str
     todo: Advice
+    outlook: Outlook = Outlook.LASTS
 
 
-TRIES_AGAIN = "it tries again"  # ends a cause that passes by itself
-REFUSED = "a peer or client was refused"  # begins a cause that hides another one
+@dataclass(frozen=True, slots=True)
+class FoundCause:
+    """Why a member does not work. `sentence` has no full stop, and is empty if nothing is known."""
+
+    sentence: str = ""
+    todo: Advice = ""
+    outlook: Outlook = Outlook.LASTS
+
 
 CHECK_SERVICE = (
     "Check that the hosts reach the discovery service. The members try again until it answers."
@@ -39,229 +53,226 @@ REPLACE = "Replace the member with an empty one: " + Command("member replace NAM
 WITHOUT_QUORUM = "If the others have no quorum: " + Command("recover quorum") + "."
 OPTIONS = "Correct `etcd.options` in the cluster file, then run " + Command("apply") + "."
 
-CAUSES: tuple[Cause, ...] = tuple(
-    Cause(re.compile(str(pattern)), str(sentence), todo)
-    for pattern, sentence, todo in (
-        (
-            r"discovery server.*(?:x509|tls): ",
-            f"it does not trust the certificate of the discovery service; {TRIES_AGAIN}",
-            "etcd accepts the discovery service only if the operating system of the member's host trusts its CA. Add "
-            "the CA certificate of the discovery service to the trusted certificates of the system on every host.",
-        ),
-        (
-            r"failed to get from discovery server|error connecting to \S+?, retrying",
-            f"the discovery service does not answer; {TRIES_AGAIN}",
-            CHECK_SERVICE,
-        ),
-        (
-            r"failed to get cluster size from discovery service",
-            f"the discovery service does not answer; {TRIES_AGAIN}",
-            CHECK_SERVICE,
-        ),
-        (
-            r"bind: address already in use",
-            "its port is taken by another program: {0}",
-            "Stop the other program, or give the member other ports in the cluster file.",
-        ),
-        (
-            r"listen tcp (\S+): bind: cannot assign requested address",
-            "its host does not have the address {1}",
-            "Correct `address` of the member in the cluster file.",
-        ),
-        (
-            r"x509: certificate is valid for (.+?), not ([^\s\"]+)",
-            "a certificate names {1} and not {2}",
-            "The certificate of the member at the other end of the connection lacks a name. In the message, this "
-            "name follows `not`. Add it to `extra-names` of the member at the other end, then run "
-            + Command("apply")
-            + ".",
-        ),
-        (
-            r"certificate has expired or is not yet valid",
-            "a certificate has expired or is not valid yet",
-            "Run "
-            + Command("pki renew")
-            + ". If nothing answers any more: "
-            + Command("pki rescue")
-            + ". Also check the clocks of the hosts.",
-        ),
-        (
-            r"certificate signed by unknown authority",
-            "a peer shows a certificate of another authority",
-            Command("pki status")
-            + " shows which certificate it is. "
-            + Command("apply")
-            + " writes the right one.",
-        ),
-        (
-            r"private key does not match public key",
-            "its key does not belong to its certificate",
-            APPLY,
-        ),
-        (
-            r"tls: failed to find any PEM data",
-            "a file of its certificates or keys is empty or damaged",
-            APPLY,
-        ),
-        (
-            r"remote error: tls: (?:bad|unknown) certificate",
-            f"{REFUSED}: the other end does not accept its certificate",
-            Command("pki status") + " shows which certificate is wrong, and why.",
-        ),
-        (
-            r"no space left on device",
-            "its disk is full",
-            "Free space on the disk of the data directory. If only etcd's own quota is used up: "
-            + Command("recover nospace")
-            + ".",
-        ),
-        (
-            r"permission denied",
-            "it may not read or write one of its files: {0}",
-            "Run "
-            + Command("apply")
-            + ". If you have created the file yourself, change its owner to the user that etcd runs as.",
-        ),
-        (
-            r"expected IP in URL for binding \((.+?)\)",
-            "it cannot listen on {1}, which is a name and not an address",
-            "Write IP addresses into the `listen-…-urls` of the member.",
-        ),
-        (r"member count is unequal", "its list of members differs from the cluster's", APPLY),
-        (
-            r"discovery: size key (?:is bad|not found)",
-            "its discovery token has no valid size; make a new token",
-            NEW_TOKEN,
-        ),
-        (
-            r"100: Key not found",
-            "the discovery service does not know its token; make a new one",
-            NEW_TOKEN,
-        ),
-        (
-            r"discovery: found duplicate id|has previously registered with discovery",
-            "it is already registered under its discovery token, but has no data; run "
-            + Command("apply")
-            + " again, which starts the members without the discovery service",
-            "Run "
-            + Command("apply")
-            + " again: it starts the members without the discovery service.",
-        ),
-        (
-            r"found duplicate name|member with duplicated name",
-            "two members with the same name are registered under its discovery token",
-            "Give every member its own name. " + NEW_TOKEN,
-        ),
-        (
-            r"discovery: cluster is full|cluster is full",
-            "the cluster of its discovery token is full; add this member with "
-            + Command("member add NAME HOST"),
-            "Add the member to the running cluster: " + Command("member add NAME HOST") + ".",
-        ),
-        (
-            r"bad discovery endpoint",
-            "there is no discovery service at its discovery URL",
-            "Correct `bootstrap.discovery.url` in the cluster file.",
-        ),
-        (
-            r"cannot find local etcd member \\?\"(\S+?)\\?\" in SRV",
-            "no SRV record leads to {1}; to see the records, run " + Command("dns check"),
-            CHECK_DNS,
-        ),
-        (
-            r"error querying DNS SRV records for (\S+)",
-            "there is no SRV record {1}; to see the records, run " + Command("dns check"),
-            CHECK_DNS,
-        ),
-        (
-            r"scheme mismatch with expected peer",
-            "an SRV record has the wrong scheme; to see which one, run " + Command("dns check"),
-            CHECK_DNS,
-        ),
-        (
-            r"has already been bootstrapped",
-            "the cluster already has this member, but the data of the member is gone",
-            REPLACE,
-        ),
-        (r"couldn't find local name \"(.+?)\"", "{1} is not in its initial cluster", APPLY),
-        (
-            r"--initial-cluster has (.+?) but missing from --initial-advertise-peer-urls",
-            "its peer URLs do not match: {1}",
-            APPLY,
-        ),
-        (
-            r"cluster ID mismatch",
-            "it holds the data of another cluster",
-            "If you do not need the member's data, replace the member with an empty one: "
-            + Command("member replace NAME")
-            + ".",
-        ),
-        (
-            r"invalid value \\?\"(.+?)\\?\" for (\S+?):",
-            "{1} is not a valid value of {2}",
-            OPTIONS,
-        ),
-        (
-            r"rejected connection",
-            f"{REFUSED}: {{0}}",
-            Command("pki status")
-            + " shows whether a certificate is wrong. Otherwise look at the log of the member that was refused.",
-        ),
-        (
-            r"flag provided but not defined: -+(\S+)",
-            "this etcd does not have the option {1}",
-            OPTIONS,
-        ),
-        (
-            r"conflicting environment variable \"(\S+)\"",
-            "{1} is set in the environment and as a flag",
-            "Remove it from the environment file that you wrote yourself.",
-        ),
-        (r"permanently removed from the cluster", "it was removed from the cluster", REPLACE),
-        (
-            r"incompatible with current running cluster",
-            "its version does not work with that of the cluster",
-            "Run "
-            + Command("upgrade VERSION")
-            + ". It upgrades one minor release at a time by itself.",
-        ),
-        (
-            r"lookup (\S+).*(?:no such host|server misbehaving)",
-            "the name {1} does not resolve",
-            "Correct the name in the cluster file, or the DNS of the host.",
-        ),
-        (
-            r"too many open files|file descriptor limit",
-            "its limit of open files is too low",
-            "Raise the limit in the cluster file: `hosts.service.settings: {LimitNOFILE: 65536}`.",
-        ),
-        (
-            r"tocommit\(",
-            "its data is older than what it had acknowledged; replace the member with an empty one",
-            REPLACE,
-        ),
-        (
-            r"walpb: crc mismatch|invalid database|cannot use none as id",
-            "its data is damaged; replace the member with an empty one",
-            REPLACE,
-        ),
-        (
-            r"freepages: failed to get all reachable pages|Page expected to be|bbolt\.\(\*DB\)\.freepages",
-            "its database is damaged",
-            REPLACE + " " + WITHOUT_QUORUM,
-        ),
-        (
-            r"failed to recover v3 backend from snapshot|snapshot file doesn't exist",
-            "its database is damaged: it is older than its last raft snapshot",
-            REPLACE + " " + WITHOUT_QUORUM,
-        ),
-        (
-            r"etcdpilot (?:does not let \S+ start|keeps \S+ from starting): (.+?)(?:\. Without its own data|$)",
-            "{1}",
-            "etcdpilot did not let the member start with this data. The reason is in the log of the member. "
-            + REPLACE,
-        ),
-    )
+CAUSES = (
+    Cause(
+        r"discovery server.*(?:x509|tls): ",
+        "it does not trust the certificate of the discovery service; it tries again",
+        "etcd accepts the discovery service only if the operating system of the member's host trusts its CA. Add "
+        "the CA certificate of the discovery service to the trusted certificates of the system on every host.",
+        Outlook.PASSES,
+    ),
+    Cause(
+        r"failed to get from discovery server|error connecting to \S+?, retrying",
+        "the discovery service does not answer; it tries again",
+        CHECK_SERVICE,
+        Outlook.PASSES,
+    ),
+    Cause(
+        r"failed to get cluster size from discovery service",
+        "the discovery service does not answer; it tries again",
+        CHECK_SERVICE,
+        Outlook.PASSES,
+    ),
+    Cause(
+        r"bind: address already in use",
+        "its port is taken by another program: {0}",
+        "Stop the other program, or give the member other ports in the cluster file.",
+    ),
+    Cause(
+        r"listen tcp (\S+): bind: cannot assign requested address",
+        "its host does not have the address {1}",
+        "Correct `address` of the member in the cluster file.",
+    ),
+    Cause(
+        r"x509: certificate is valid for (.+?), not ([^\s\"]+)",
+        "a certificate names {1} and not {2}",
+        "The certificate of the member at the other end of the connection lacks a name. In the message, this "
+        "name follows `not`. Add it to `extra-names` of the member at the other end, then run "
+        + Command("apply")
+        + ".",
+    ),
+    Cause(
+        r"certificate has expired or is not yet valid",
+        "a certificate has expired or is not valid yet",
+        "Run "
+        + Command("pki renew")
+        + ". If nothing answers any more: "
+        + Command("pki rescue")
+        + ". Also check the clocks of the hosts.",
+    ),
+    Cause(
+        r"certificate signed by unknown authority",
+        "a peer shows a certificate of another authority",
+        Command("pki status")
+        + " shows which certificate it is. "
+        + Command("apply")
+        + " writes the right one.",
+    ),
+    Cause(
+        r"private key does not match public key",
+        "its key does not belong to its certificate",
+        APPLY,
+    ),
+    Cause(
+        r"tls: failed to find any PEM data",
+        "a file of its certificates or keys is empty or damaged",
+        APPLY,
+    ),
+    Cause(
+        r"remote error: tls: (?:bad|unknown) certificate",
+        "a peer or client was refused: the other end does not accept its certificate",
+        Command("pki status") + " shows which certificate is wrong, and why.",
+        Outlook.HIDES_ANOTHER,
+    ),
+    Cause(
+        r"no space left on device",
+        "its disk is full",
+        "Free space on the disk of the data directory. If only etcd's own quota is used up: "
+        + Command("recover nospace")
+        + ".",
+    ),
+    Cause(
+        r"permission denied",
+        "it may not read or write one of its files: {0}",
+        "Run "
+        + Command("apply")
+        + ". If you have created the file yourself, change its owner to the user that etcd runs as.",
+    ),
+    Cause(
+        r"expected IP in URL for binding \((.+?)\)",
+        "it cannot listen on {1}, which is a name and not an address",
+        "Write IP addresses into the `listen-…-urls` of the member.",
+    ),
+    Cause(r"member count is unequal", "its list of members differs from the cluster's", APPLY),
+    Cause(
+        r"discovery: size key (?:is bad|not found)",
+        "its discovery token has no valid size; make a new token",
+        NEW_TOKEN,
+    ),
+    Cause(
+        r"100: Key not found",
+        "the discovery service does not know its token; make a new one",
+        NEW_TOKEN,
+    ),
+    Cause(
+        r"discovery: found duplicate id|has previously registered with discovery",
+        "it is already registered under its discovery token, but has no data",
+        "Run " + Command("apply") + " again: it starts the members without the discovery service.",
+    ),
+    Cause(
+        r"found duplicate name|member with duplicated name",
+        "two members with the same name are registered under its discovery token",
+        "Give every member its own name. " + NEW_TOKEN,
+    ),
+    Cause(
+        r"discovery: cluster is full|cluster is full",
+        "the cluster of its discovery token is full",
+        "Add the member to the running cluster: " + Command("member add NAME HOST") + ".",
+    ),
+    Cause(
+        r"bad discovery endpoint",
+        "there is no discovery service at its discovery URL",
+        "Correct `bootstrap.discovery.url` in the cluster file.",
+    ),
+    Cause(
+        r"cannot find local etcd member \\?\"(\S+?)\\?\" in SRV",
+        "no SRV record leads to {1}",
+        CHECK_DNS,
+    ),
+    Cause(
+        r"error querying DNS SRV records for (\S+)",
+        "there is no SRV record {1}",
+        CHECK_DNS,
+    ),
+    Cause(
+        r"scheme mismatch with expected peer",
+        "an SRV record has the wrong scheme",
+        CHECK_DNS,
+    ),
+    Cause(
+        r"has already been bootstrapped",
+        "the cluster already has this member, but the data of the member is gone",
+        REPLACE,
+    ),
+    Cause(r"couldn't find local name \"(.+?)\"", "{1} is not in its initial cluster", APPLY),
+    Cause(
+        r"--initial-cluster has (.+?) but missing from --initial-advertise-peer-urls",
+        "its peer URLs do not match: {1}",
+        APPLY,
+    ),
+    Cause(
+        r"cluster ID mismatch",
+        "it holds the data of another cluster",
+        "If you do not need the member's data, replace the member with an empty one: "
+        + Command("member replace NAME")
+        + ".",
+    ),
+    Cause(
+        r"invalid value \\?\"(.+?)\\?\" for (\S+?):",
+        "{1} is not a valid value of {2}",
+        OPTIONS,
+    ),
+    Cause(
+        r"rejected connection",
+        "a peer or client was refused: {0}",
+        Command("pki status")
+        + " shows whether a certificate is wrong. Otherwise look at the log of the member that was refused.",
+        Outlook.HIDES_ANOTHER,
+    ),
+    Cause(
+        r"flag provided but not defined: -+(\S+)",
+        "this etcd does not have the option {1}",
+        OPTIONS,
+    ),
+    Cause(
+        r"conflicting environment variable \"(\S+)\"",
+        "{1} is set in the environment and as a flag",
+        "Remove it from the environment file that you wrote yourself.",
+    ),
+    Cause(r"permanently removed from the cluster", "it was removed from the cluster", REPLACE),
+    Cause(
+        r"incompatible with current running cluster",
+        "its version does not work with that of the cluster",
+        "Run "
+        + Command("upgrade VERSION")
+        + ". It upgrades one minor release at a time by itself.",
+    ),
+    Cause(
+        r"lookup (\S+).*(?:no such host|server misbehaving)",
+        "the name {1} does not resolve",
+        "Correct the name in the cluster file, or the DNS of the host.",
+    ),
+    Cause(
+        r"too many open files|file descriptor limit",
+        "its limit of open files is too low",
+        "Raise the limit in the cluster file: `hosts.service.settings: {LimitNOFILE: 65536}`.",
+    ),
+    Cause(
+        r"tocommit\(",
+        "its data is older than what it had acknowledged; replace the member with an empty one",
+        REPLACE,
+    ),
+    Cause(
+        r"walpb: crc mismatch|invalid database|cannot use none as id",
+        "its data is damaged; replace the member with an empty one",
+        REPLACE,
+    ),
+    Cause(
+        r"freepages: failed to get all reachable pages|Page expected to be|bbolt\.\(\*DB\)\.freepages",
+        "its database is damaged",
+        REPLACE + " " + WITHOUT_QUORUM,
+    ),
+    Cause(
+        r"failed to recover v3 backend from snapshot|snapshot file doesn't exist",
+        "its database is damaged: it is older than its last raft snapshot",
+        REPLACE + " " + WITHOUT_QUORUM,
+    ),
+    Cause(
+        r"etcdpilot (?:does not let \S+ start|keeps \S+ from starting): (.+?)(?:\. Without its own data|$)",
+        "{1}",
+        "etcdpilot did not let the member start with this data. The reason is in the log of the member. "
+        + REPLACE,
+    ),
 )
 
 
@@ -278,28 +289,18 @@ def etcds_own(lines: Iterable[str]) -> list[str]:
 
 def cause_in(lines: Iterable[str]) -> str:
     """What the last known line means, as a sentence without its full stop; empty without one."""
-    return explained(lines)[0]
+    return explained(lines).sentence
 
 
-def explained(lines: Iterable[str]) -> tuple[str, Advice]:
+def explained(lines: Iterable[str]) -> FoundCause:
     """The same, and what to do about it."""
     for line in reversed(list(lines)):
         words = words_of(line)[:LONGEST]
         for cause in CAUSES:
-            if found := cause.pattern.search(words):
-                return cause.sentence.format(words, *found.groups()), cause.todo
-    return "", ""
-
-
-def hides_another(cause: str) -> bool:
-    """Whether the log contains that a handshake failed, but not why. The certificates, or the logs
-    of other members, may contain the reason."""
-    return cause.startswith(REFUSED)
-
-
-def passes(cause: str) -> bool:
-    """Whether the member waits for another program, and continues by itself."""
-    return cause.endswith(TRIES_AGAIN)
+            if found := re.search(cause.pattern, words):
+                sentence = cause.sentence.format(words, *found.groups())
+                return FoundCause(sentence, cause.todo, cause.outlook)
+    return FoundCause()
 
 
 def words_of(line: str) -> str:

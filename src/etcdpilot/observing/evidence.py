@@ -39,6 +39,7 @@ from etcdpilot.observing.members import (
     read_a_key,
     statuses_of,
     time_to_answer,
+    unanswered,
 )
 from etcdpilot.observing.metrics import Page, get, read_arguments, read_metrics
 from etcdpilot.observing.served_certificates import served_certificate_findings
@@ -367,14 +368,14 @@ async def status_or_denial(
     except Denied as error:
         return Unknown(cause_of(error)), Unknown(error.what, error.advice)
     except ClusterFailed as error:
-        return Unknown(cause_of(error), error.advice), None
+        return unanswered(error), None
 
 
 async def asked(call: Callable[[], Awaitable[Value]]) -> Known[Value] | Unknown:
     try:
         return Known(await call())
     except ClusterFailed as error:
-        return Unknown(cause_of(error), error.advice)
+        return unanswered(error)
 
 
 async def reads(client: Client, within: float) -> Known[bool] | Unknown:
@@ -382,7 +383,7 @@ async def reads(client: Client, within: float) -> Known[bool] | Unknown:
     try:
         await read_a_key(client, within)
     except ClusterFailed as error:
-        return Unknown(cause_of(error), error.advice)
+        return unanswered(error)
     return Known(True)
 
 

@@ -120,7 +120,7 @@ def may_use_other_scheme(
     if isinstance(status, OfFormerCluster):
         return False
     return isinstance(status, Unknown) and (
-        unreachable.HANGING not in status.why or name in connection.maybe_plain
+        status.kind is not unreachable.NoAnswer.HANGING or name in connection.maybe_plain
     )
 
 
@@ -185,7 +185,7 @@ async def listed(
     try:
         answer = await connection.client().cluster.list(linearizable=linearizable, timeout=within)
     except ClusterFailed as error:
-        return Unknown(cause_of(error))
+        return unanswered(error)
     if as_hex(answer.header.cluster_id) in connection.former_ids:
         return Unknown(f"only members {BEFORE} answer")
     # A new member returns an empty list until it has a quorum for the first time.
@@ -221,7 +221,7 @@ async def status(
             raise read
         return Known(answer)
     except ClusterFailed as error:
-        return Unknown(cause_of(error))
+        return unanswered(error)
 
 
 async def status_then_read(
@@ -232,7 +232,7 @@ async def status_then_read(
     try:
         answer = await own_status(pinned, within)
     except ClusterFailed as error:
-        return Unknown(cause_of(error))
+        return unanswered(error)
     if former := note_cluster(connection, name, answer):
         return former
     if answer.is_learner:
@@ -312,6 +312,11 @@ def unread(answer: MemberStatus, read: ClusterFailed) -> str:
     if not answer.leader:
         return unreachable.NO_LEADER
     return f"it runs, but reads fail: {cause_of(read)}"
+
+
+def unanswered(error: ClusterFailed) -> Unknown:
+    failures = error.failures if isinstance(error, EtcdError) else ()
+    return Unknown(cause_of(error), error.advice, failures[-1].kind if failures else None)
 
 
 def cause_of(error: ClusterFailed) -> str:

@@ -10,7 +10,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.interfaces import Addresses, address_on
 from etcdpilot.model.observation import HostObservation
-from etcdpilot.observing.causes import cause_in, etcds_own, words_of
+from etcdpilot.observing.causes import FoundCause, etcds_own, explained, words_of
 
 
 async def look_at_service(
@@ -20,16 +20,17 @@ async def look_at_service(
     return await driver_of(hosts.wanted, member.name, hosts).inspect(texts, log=log)
 
 
-async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> str:
+async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause:
     """From its log; empty if it runs, and the log contains no known reason."""
     answer = await look_at_service(member, hosts)
     lines = etcds_own(answer.service.log_tail)
-    if cause := cause_in(lines):
+    cause = explained(lines)
+    if cause.sentence or answer.process is not None:
         return cause
-    if answer.process is not None:
-        return ""
     last = words_of(lines[-1]) if lines else "none"
-    return f"etcd does not run ({answer.service.result or answer.service.active}); last line of its log: {last}"
+    return FoundCause(
+        f"etcd does not run ({answer.service.result or answer.service.active}); last line of its log: {last}"
+    )
 
 
 async def read_addresses(members: tuple[MemberSpec, ...], hosts: ClusterHosts) -> Addresses:

@@ -23,12 +23,15 @@ def without_hosts(plan: Plan) -> Plan:
     return replace(plan, refusals=tuple(refusals))
 
 
-def for_external_cluster(remedy: Advice) -> Remedy:
-    """The same advice, with commands for external clusters."""
+def for_external_cluster(remedy: Advice, latest: str = "") -> Remedy:
+    """The same advice, with commands for external clusters. `latest`: the URL of that backup."""
 
     def instead(command: Command) -> Command:
         if command.verb == "ctl":
             return Command.shell("etcdctl {}", command.arguments[1:])
+        if latest and command.words[:3] == ("backup", "show", "latest"):
+            path = latest.removeprefix("file://")
+            return Command("backup show {}", path, selects=False).plus("{}", command.words[3:])
         return INSTEAD.get(command, command)
 
     return Remedy(remedy).replacing(instead)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.writing import write_private
+from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.state.declaring import Family, file_record
 from etcdpilot.state.directory import LockedState, StateFolder
@@ -89,7 +90,7 @@ def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
     if not data.startswith(MAGIC) or len(data) <= begin + NONCE or len(data) > LARGEST:
         raise SpecError(
             f"{where} is not an exported state directory.",
-            remedy="Use a file that `etcdpilot state export FILE` wrote.",
+            remedy=f"Use a file that {mention('state export FILE')} wrote.",
         )
     head, nonce, sealed = data[:begin], data[begin : begin + NONCE], data[begin + NONCE :]
     try:

@@ -15,6 +15,7 @@ import os
 import re
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import BLOCKS, ROUNDS, files_of, payload_of
@@ -110,7 +111,7 @@ def loaded(private: str) -> X25519PrivateKey:
     except ValueError:
         raise SpecError(
             "This is not a recovery key.",
-            remedy="Use the file that `etcdpilot state new-key FILE` wrote.",
+            remedy=f"Use the file that {mention('state new-key FILE')} wrote.",
         ) from None
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import fcntl
 import os
-import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.maintenance import UpkeepRecord
 from etcdpilot.model.notices import SentNotices
@@ -25,9 +25,12 @@ def damaged_history(path: Path, why: str) -> SpecError:
     return SpecError(
         f"{path} cannot be read, so nothing is changed automatically.",
         why=why,
-        remedy="This file lists the changes that etcdpilot has made by itself, so that it makes none of them "
-        "twice. Look in the journal whether the last one was completed, then delete the file:\n"
-        f"    etcdpilot journal\n    rm {shlex.quote(str(path))}",
+        remedy=Remedy(
+            "This file lists the changes that etcdpilot has made by itself, so that it makes none of them twice. "
+            "Look in the journal whether the last one was completed, then delete the file:",
+            Command("journal"),
+            Command.shell("rm {}", path),
+        ),
     )
 
 

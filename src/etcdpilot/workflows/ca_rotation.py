@@ -9,6 +9,7 @@ from pathlib import Path
 
 from etcdpilot.applying.client_files import clients_to_follow, other_authorities
 from etcdpilot.applying.clients import clients_here
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.plans import Plan
@@ -149,5 +150,5 @@ def clients_not_ready(clients: tuple[IssuedClient, ...]) -> Refused:
         f"The rotation is not complete: {names} must use the new certificate first.",
         why="In the last phase, members begin to reject the old one. Until then, they accept both.",
         remedy="\n".join([*with_new_certificates(clients), *RESTART])
-        + "\nThen finish it:\n    etcdpilot pki rotate-ca --yes",
+        + Remedy("\nThen finish it:", Command("pki rotate-ca --yes")),
     )

@@ -211,7 +211,7 @@ def agreed_status(member: MemberEvidence) -> Known[MemberStatus] | Unknown:
 
 def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidence:
     """Add the reason from the log if the member does not run."""
-    from etcdpilot.observing.causes import etcds_own, explained, hides_another, words_of
+    from etcdpilot.observing.causes import Outlook, etcds_own, explained, words_of
 
     if isinstance(host, Unknown):
         return HostEvidence(name, host)
@@ -220,10 +220,10 @@ def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidenc
         return HostEvidence(name, host)
     lines = etcds_own(host.value.service.log_tail)
     about_it = [line for line in lines if not ABOUT_OTHERS.search(words_of(line))]
-    cause, todo = explained(about_it)
-    return (
-        HostEvidence(name, host) if hides_another(cause) else HostEvidence(name, host, cause, todo)
-    )
+    cause = explained(about_it)
+    if cause.outlook is Outlook.HIDES_ANOTHER:
+        return HostEvidence(name, host)
+    return HostEvidence(name, host, cause.sentence, cause.todo)
 
 
 def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredState:

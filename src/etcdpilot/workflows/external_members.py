@@ -6,6 +6,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.operations import OpenOperation, OperationKind, ReplacedMember
@@ -22,7 +23,7 @@ async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
     if host is None and known is None:
         raise SpecError(
             f"{name} needs a host.",
-            remedy=f"Add it to the command:\n    etcdpilot member add {name} HOST",
+            remedy=Remedy("Add it to the command:", Command("member add {} HOST", name)),
         )
     urls = (
         known.advertise_peer_urls
@@ -40,7 +41,7 @@ async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
     if there is not None and there.advertise_client_urls:
         raise SpecError(
             f"The member at {urls[0]} was started with the name {there.name}.",
-            remedy=f"To go on with it:\n    etcdpilot member add {there.name}",
+            remedy=Remedy("To go on with it:", Command("member add {}", there.name)),
         )
     context.wanted = context.hosts.wanted = planning.with_newcomer(context.wanted, name, urls)
     return planning.join_plan(await look(context), name, urls)
@@ -58,13 +59,19 @@ async def substitute(context: ClusterContext, name: str, host: str | None) -> Pl
         )
         if host is None:
             error = unknown(context, name)
-            error.remedy += f"\nIf {name} was removed already, add it again:\n    etcdpilot member add {name} HOST"
+            error.advice += Remedy(
+                f"\nIf {name} was removed already, add it again:",
+                Command("member add {} HOST", name),
+            )
             raise error
         return await join(context, name, host)
     if old.name != name:  # the next run could not find it by its ID
         raise SpecError(
             f"{name} is the ID of {old.name}. `member replace` needs the name, because the new member gets it too.",
-            remedy=f"Use the name:\n    etcdpilot member replace {old.name}{f' {host}' if host else ''}",
+            remedy=Remedy(
+                "Use the name:",
+                Command("member replace {} {}", old.name, [host] if host else []),
+            ),
         )
     urls = peer_urls(old, host) if host else old.advertise_peer_urls
     both = tuple(dict.fromkeys((*old.advertise_peer_urls, *urls)))

@@ -27,10 +27,11 @@ from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.hosts.lock import STALE_SECONDS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.errors import ClusterFailed, LockLost, Refused
+from etcdpilot.model.errors import ClusterFailed, LockLost
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.locks import Holder, Progress
 from etcdpilot.model.observation import EtcdObservation
+from etcdpilot.model.plans import Refusal
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members import ask
 
@@ -188,11 +189,12 @@ def refuse_several_clusters(observed: EtcdObservation) -> None:
         if isinstance(status, Known)
     }
     if len(set(ids.values())) > 1:
-        raise Refused(
-            "These endpoints belong to different clusters. Nothing was changed. [I1]",
-            why=", ".join(f"{name}: cluster {as_hex(each)}" for name, each in ids.items()) + ".",
-            remedy="Pass only the endpoints of the cluster that you want to change.",
-        )
+        raise Refusal(
+            "These endpoints belong to different clusters. Nothing was changed.",
+            ", ".join(f"{name}: cluster {as_hex(each)}" for name, each in ids.items()) + ".",
+            "Pass only the endpoints of the cluster that you want to change.",
+            "I1",
+        ).error
 
 
 async def key_there(client: Client) -> KeyValue | None:

@@ -18,6 +18,7 @@ from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.files.reading import folder_of, read_text
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of, open_tunnels
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.bootstrap import with_settled
 from etcdpilot.model.cluster import (
     ClientAccess,
@@ -179,11 +180,9 @@ async def open_external(
         try:
             yield context
         except EtcdpilotError as error:
-            error.remedy = for_external_cluster(error.remedy)
-            if not name and (newest := context.state.read(LAST_BACKUP)):
-                # only a cluster file says where to look for the latest
-                path = newest.where.removeprefix("file://")
-                error.remedy = error.remedy.replace("backup show latest", f"backup show {path}")
+            # Only a cluster file says where to look for the latest backup.
+            newest = None if name else context.state.read(LAST_BACKUP)
+            error.advice = for_external_cluster(error.advice, newest.where if newest else "")
             raise
 
 
@@ -365,19 +364,20 @@ def begin_local(
         tls=cluster_options.tls,
         options=options,
     )
-    return "\n".join(about_binary(binary)) if begin(file, text) else ""
+    return str(Remedy(*about_binary(binary))) if begin(file, text) else ""
 
 
-def about_binary(binary: LocalBinary) -> Iterator[str]:
+def about_binary(binary: LocalBinary) -> Iterator[Advice]:
     """Which etcd a new cluster runs; and what to do about one that can lose data."""
     from etcdpilot.model.releases import NEWEST, is_suitable
 
     yield f"Using etcd {binary.version} {binary.source_text}"
     if not is_suitable(binary.version):
         yield (
-            f"etcd {binary.version} has serious defects or gets no corrections any more, so use this cluster only to try "
-            f"things out. For a cluster with important data, download etcd {NEWEST[0]}, and run `etcdpilot up NEW-NAME "
-            f"--etcd PATH`."
+            f"etcd {binary.version} has serious defects or gets no corrections any more, so use this cluster "
+            f"only to try things out. For a cluster with important data, download etcd {NEWEST[0]}, and run "
+            + Command("up NEW-NAME --etcd PATH")
+            + "."
         )
 
 

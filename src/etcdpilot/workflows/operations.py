@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator, Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
@@ -107,7 +108,7 @@ async def start(context: ClusterContext) -> Plan:
         raise Refused(
             f"{context.wanted.name} does not exist yet, and `up` cannot create it on other machines.",
             why="`up` starts stopped members, and creates new clusters on this machine only.",
-            remedy="To create it on its hosts:\n    etcdpilot apply",
+            remedy=Remedy("To create it on its hosts:", Command("apply")),
         )
     starting = start_plan(inputs)
     if starting.steps:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import secrets
-import shlex
 import shutil
 import signal
 from dataclasses import dataclass, replace
@@ -12,6 +11,7 @@ from pathlib import Path
 from etcdpilot.applying.survivors import SurvivorCollector
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.hosts.local import LocalHost
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.plans import Plan
@@ -98,7 +98,7 @@ def settle(
             raise SpecError(
                 "The argument FILE is missing: which snapshot should be restored?",
                 why="There is no interrupted restore to continue.",
-                remedy="To restore the newest backup:\n    etcdpilot restore latest",
+                remedy=Remedy("To restore the newest backup:", Command("restore latest")),
             )
         if before.started:  # the cluster is in use again, and only the last check is left
             require_known(context.wanted, options.lost)
@@ -202,7 +202,7 @@ def chosen_of(gathering: SurvivorCollector, named: str | None) -> Survivor:
         raise ClusterFailed(
             "None of the survivors' data can be used.",
             why="\n".join(gathering.failed),
-            remedy="Restore the newest backup:\n    etcdpilot restore latest",
+            remedy=Remedy("Restore the newest backup:", Command("restore latest")),
         )
     if named is None:
         return most_advanced(found)
@@ -226,29 +226,33 @@ def accepted_loss(
     lost = tuple(losses(chosen, logs))
     if not lost or options.accept_data_loss:
         return lost
-    remedy = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
+    remedy: Advice = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
     if ahead and not named:
         newest = max(ahead, key=lambda name: (ahead[name].term, ahead[name].index))
         swapped = tuple(chosen.name if name == newest else name for name in options.lost)
-        remedy = (
+        remedy = Remedy(
             f"To try the data of {newest} instead, leave out {chosen.name}. If that data cannot be used, nothing is "
-            f"changed:\n    {command_of(replace(options, lost=swapped), None)}"
+            f"changed:",
+            command_of(replace(options, lost=swapped), None),
         )
     raise Refused(
         "The recovery would lose writes that may have been acknowledged. Nothing was changed.",
         why="\n".join(lost),
-        remedy=f"{remedy}\n"
-        f"A backup is better if its revision is above {chosen.source.revision}:\n    etcdpilot backup list\n"
-        "To recover without these writes, which then remain only in the renamed data:\n"
-        f"    {command_of(options, named)} --accept-data-loss",
+        remedy=Remedy(
+            remedy,
+            f"A backup is better if its revision is above {chosen.source.revision}:",
+            Command("backup list"),
+            "To recover without these writes, which then remain only in the renamed data:",
+            replace(command_of(options, named), again=True).plus("--accept-data-loss"),
+        ),
     )
 
 
-def command_of(options: RestoreOptions, named: str | None) -> str:
-    words = [word for name in options.lost for word in ("--lost", name)]
-    words += ["--member", named] if named else []
-    words += ["--keep-revisions"] if options.keep_revisions else []
-    return f"etcdpilot {options.verb} {shlex.join(words)}".rstrip()
+def command_of(options: RestoreOptions, named: str | None) -> Command:
+    command = (
+        Command.recorded(options.verb).option("--lost", *options.lost).option("--member", named)
+    )
+    return command.plus("--keep-revisions") if options.keep_revisions else command
 
 
 @dataclass(frozen=True, slots=True)
@@ -273,7 +277,7 @@ async def drill(
     if not path.is_file():
         raise SpecError(
             f"The snapshot {name} does not exist.",
-            remedy="To see all backups:\n    etcdpilot backup list",
+            remedy=Remedy("To see all backups:", Command("backup list")),
         )
     clock = SystemClock()
     with locked(StateFolder(folder), "backup drill", clock.now()) as held:

@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import Busy, HostFailed, SpecError
 from etcdpilot.model.users import ROOT
 from etcdpilot.observing.clock import SystemClock
@@ -59,7 +60,10 @@ async def take_over(
     if not public:
         raise SpecError(
             "The cluster file has no recovery key, so the backups contain no copy of the state directory.",
-            remedy="If you have a file that `etcdpilot state export` wrote:\n    etcdpilot state import FILE",
+            remedy=Remedy(
+                f"If you have a file that {mention('state export')} wrote:",
+                Command("state import FILE"),
+            ),
         )
     copies = await stored_copies(store, wanted.name)
     private = private_key_for(public, secret(public))
@@ -128,7 +132,7 @@ async def trusted_by_members(wanted: ClusterSpec) -> tuple[bytes, ...]:
         raise failed or SpecError(
             f"No host has the certificate authority of {wanted.name}.",
             why="So it cannot be checked whether a copy of the state directory belongs to this cluster.",
-            remedy="Create new authorities:\n    etcdpilot pki rescue --new-ca",
+            remedy=Remedy("Create new authorities:", Command("pki rescue --new-ca")),
         )
     return files
 
@@ -153,7 +157,10 @@ def newest_of_cluster(
             raise SpecError(
                 f"{name} does not belong to this cluster: its members do not accept the certificate in it.",
                 why="Somebody else may have written it, or the authorities were replaced after it was made.",
-                remedy="If there is no other copy, create new authorities:\n    etcdpilot pki rescue --new-ca",
+                remedy=Remedy(
+                    "If there is no other copy, create new authorities:",
+                    Command("pki rescue --new-ca"),
+                ),
             )
         except SpecError as error:
             problem = problem or error

@@ -140,7 +140,7 @@ async def write_import(
         except ClusterFailed as error:
             go_on = Remedy(
                 f"{work.done.keys} keys were written. To continue:",
-                Command("kv import {} {}", source, work.again),
+                Command("kv import {}", source).plus("{}", work.again),
             )
             error.advice = Remedy(error.advice, go_on)
             raise

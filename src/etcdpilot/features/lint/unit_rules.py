@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import posixpath
 import re
-import shlex
 from collections.abc import Iterator
 
 from etcdpilot.features.lint.fragments import Kind
@@ -18,6 +17,7 @@ from etcdpilot.features.lint.starts import (
 )
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
 from etcdpilot.features.lint.units import Entry, Unit, command_words
+from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Severity
 
 SHELL_WORDS = re.compile(r"&&|\|\|?|\d?>>?|\d?>&\d|&|<|\$\(.*|`.*")
@@ -187,7 +187,9 @@ def working_directory(unit: Unit, texts: Texts) -> Iterator[LintFinding]:
         "WorkingDirectory",
         f"is {entry.value}, which no command here creates",
         "If the directory is missing, the service fails with status=200/CHDIR.",
-        f"Create it for the user of the service: install -d -m 700 -o USER {shlex.quote(path)}. Or write a dash "
+        "Create it for the user of the service: "
+        + Command.shell("install -d -m 700 -o USER {}", path)
+        + ". Or write a dash "
         "before the path: etcd creates its data directory itself.",
         edits=(Edit(entry.value_place, f"-{entry.value}"),) if is_fixed else (),
     )

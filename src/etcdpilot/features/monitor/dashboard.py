@@ -291,7 +291,8 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
         )
     yield Panel(
         "Database",
-        "Size of the file, and what is in use inside. `etcdpilot defrag` returns the rest.",
+        "Size of the file, and what is in use inside. "
+        f"`{cluster.line(Command('defrag'))}` returns the rest.",
         "bytes",
         (("{{member}}", of(SIZE)), ("{{member}} in use", of(USED)), ("quota", f"min({of(QUOTA)})")),
     )

@@ -35,7 +35,7 @@ from etcdpilot.diagnosing.thresholds import (
 from etcdpilot.features.monitor.scraping import SCRAPE_SECONDS
 from etcdpilot.features.monitor.targets import MonitoredCluster
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Placeholder
+from etcdpilot.model.advice import Command, Placeholder, mention
 
 CRITICAL, WARNING = "critical", "warning"
 EACH = "by (cluster, member)"
@@ -436,7 +436,7 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         SILENT_MINUTES * MINUTE,
         WARNING,
         f"Alarms, certificates and backups of {cluster.name} are not monitored.",
-        "The metrics of `etcdpilot monitor export` are missing or old. Start it, and see that Prometheus reaches it.",
+        f"The metrics of {mention('monitor export')} are missing or old. Start it, and see that Prometheus reaches it.",
         cluster.line(Command("monitor export")),
     )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge
 from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange, ChangeHistory
@@ -43,7 +44,7 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
         except (Busy, Postponed) as error:
             waiting.append(error.what)
         except EtcdpilotError as error:
-            troubles.append(Trouble(change.key, error.what, error.why, error.remedy))
+            troubles.append(Trouble(change.key, error.what, error.why, error.advice))
     text = "; ".join([*done, *waiting, *(each.what for each in troubles)]) or "nothing to repair"
     if troubles:
         return TaskResult(Task.REPAIR, Outcome.FAILED, text, tuple(troubles))
@@ -78,8 +79,10 @@ async def repair(cluster: MaintainedCluster, change: AutomaticChange, used: set[
     missing = HostFailed(
         change.member,
         f"{change.title}. No spare host is left.",
-        remedy="Name another one in the cluster file, as upkeep.spare, or replace the member yourself:\n"
-        f"    etcdpilot member replace {change.member} --host HOST",
+        remedy=Remedy(
+            "Name another one in the cluster file, as upkeep.spare, or replace the member yourself:",
+            Command("member replace {} --host HOST", change.member),
+        ),
     )
     for host in free_spares(cluster.wanted, cluster.policy):
         if host in used:

@@ -1,0 +1,196 @@
+"""Advice is rendered with quoting, the user's selection of the cluster, and the options given."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+
+import pytest
+from click.testing import CliRunner
+
+from etcdpilot import EtcdError
+from etcdpilot.cli.main import main, run_command
+from etcdpilot.console.advice import shown
+from etcdpilot.console.text import wrapped
+from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.maintenance import Trouble
+from etcdpilot.model.selection import Selection
+
+MINE = Selection("my.yaml")
+REPLACE = Command("member replace {} --host HOST", "m1")
+
+
+@pytest.mark.parametrize(
+    ("advice", "text"),
+    [
+        (Remedy("Repair it:", Command("apply")), "Repair it:\n    etcdpilot apply -f my.yaml"),
+        ("Run " + Command("apply") + " again.", "Run `etcdpilot apply -f my.yaml` again."),
+        (
+            "Replace it: " + REPLACE,
+            "Replace it: etcdpilot member replace m1 -f my.yaml --host HOST",
+        ),
+        (Remedy(Command("ctl -- get -f")), "    etcdpilot ctl -f my.yaml -- get -f"),
+        (
+            Remedy(Command("env", remark="(for etcdctl)")),
+            "    etcdpilot env -f my.yaml    (for etcdctl)",
+        ),
+        (Remedy(Command("kv export / > keys")), "    etcdpilot kv export / -f my.yaml > keys"),
+        (Remedy("One.", "", None, "Two."), "One.\nTwo."),
+    ],
+)
+def test_a_command_names_the_selected_cluster_file(advice, text):
+    assert rendered(advice, MINE) == text
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        Command("destroy -f other.yaml"),
+        Command("status --endpoints http://10.0.0.1:2379"),
+        Command("up another --members 5"),
+        Command("init HOST1 HOST2 > cluster.yaml"),
+        Command("backup verify x.db", selects=False),
+        Command.shell("systemctl start etcd"),
+    ],
+    ids=str,
+)
+def test_a_command_for_another_cluster_or_for_none_stays_as_it_is(command):
+    assert command.line(MINE) == command.line()
+
+
+def test_a_command_that_needs_a_file_asks_for_it_if_there_are_only_endpoints():
+    assert Command("apply").line(Selection(endpoints="a:2379")) == "etcdpilot apply -f FILE"
+
+
+@pytest.mark.parametrize("value", ["a b", "it's", '"', "$(id)", "`id`", "a;b", "*", "", "{}", ">"])
+def test_a_value_reaches_the_program_as_one_argument(value):
+    line = Command.shell("printf {} {} {}/x", "[%s]", value, value).line()
+    printed = subprocess.run(["sh", "-c", line], capture_output=True, text=True, check=True)
+    assert printed.stdout == f"[{value}][{value}/x]"
+
+
+def test_text_that_looks_like_a_command_stays_text():
+    said = "The host says:\n    etcdpilot destroy"
+    assert remedy_fields(said, MINE) == {"remedy": said, "commands": []}
+
+
+def test_json_has_each_command_as_a_line_and_as_arguments():
+    advice = Remedy("Either:", REPLACE, "Or:", Command("kv export / > keys"))
+    first, second = remedy_fields(advice, Selection("a b"))["commands"]
+    assert first == {
+        "line": "etcdpilot member replace m1 -f 'a b' --host HOST",
+        "argv": ["etcdpilot", "member", "replace", "m1", "-f", "a b", "--host", "HOST"],
+        "placeholders": ["HOST"],
+    }
+    assert second["argv"] is None  # it needs a shell
+
+
+def test_a_terminal_never_breaks_a_line_within_a_command(monkeypatch):
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    monkeypatch.setenv("COLUMNS", "50")
+    lines = wrapped("", "If its machine is gone for good, run " + REPLACE + " soon.").splitlines()
+    assert len(lines) > 1 and any(f"`{REPLACE}`" in line for line in lines)
+
+
+def test_stored_advice_keeps_its_commands_and_stored_text_still_opens():
+    trouble = Trouble("key", "What.", "", Remedy("Do:", REPLACE, Command.shell("ls > x")))
+    assert decode(Trouble, json.loads(json.dumps(encode(trouble)))) == trouble
+    released = {"is": "Trouble", "key": "k", "what": "w", "why": "", "remedy": "etcdpilot doctor"}
+    assert decode(Trouble, released).remedy == "etcdpilot doctor"
+
+
+def test_the_remedy_of_an_error_is_a_string_for_programs():
+    error = EtcdError("Range", "What.", remedy="Run " + Command("doctor") + ".")
+    assert type(error.remedy) is str and str(error) == "What.\nRun `etcdpilot doctor`."
+    error.remedy += " Soon."
+    assert error.remedy == "Run `etcdpilot doctor`. Soon."
+
+
+# Through the command line
+
+ON_HOSTS = """\
+name: NAME
+etcd: {version: 3.6.17}
+members: [{name: a, host: 10.0.0.1}]
+"""
+
+
+@pytest.fixture
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for name in ("cluster", "my other"):
+        (tmp_path / f"{name}.yaml").write_text(ON_HOSTS.replace("NAME", name.split()[-1]))
+    (tmp_path / "x.db").touch()
+    return tmp_path
+
+
+def error_of(words, monkeypatch, capsys):
+    monkeypatch.setattr(sys, "argv", ["etcdpilot", "-o", "json", *words])
+    assert run_command() != 0
+    return json.loads(capsys.readouterr().out)["error"]
+
+
+@pytest.mark.parametrize(
+    ("given", "repeated"),
+    [
+        ([], []),
+        (["-f", "cluster.yaml"], []),  # every command finds it
+        (["-f", "my other.yaml"], ["-f", "my other.yaml"]),
+        (["--state", "it's here"], ["--state", "it's here"]),
+    ],
+)
+def test_an_error_suggests_commands_for_the_selected_cluster(
+    folder, monkeypatch, capsys, given, repeated
+):
+    error = error_of([*given, "member", "remove", "a"], monkeypatch, capsys)
+    assert error["commands"][0]["argv"] == ["etcdpilot", "apply", *repeated]
+    assert all(each["line"] in error["remedy"] for each in error["commands"])
+
+
+def test_a_suggested_command_has_the_login_but_not_its_password(folder, monkeypatch, capsys):
+    def refuse(*_):
+        raise Refused("No.", remedy=Remedy(Command("status"), Command("kv get k", again=True)))
+
+    monkeypatch.setattr("etcdpilot.console.endpoints.ExternalCluster.config", refuse)
+    options = ["--endpoints", "127.0.0.1:1", "--cacert", "x.db", "--user"]
+    error = error_of(["kv", "get", "k", *options, "root:secret"], monkeypatch, capsys)
+    assert error["commands"][0]["argv"] == ["etcdpilot", "status", *options, "root"]
+    assert "secret" not in json.dumps(error)
+
+
+def said_during_restore(words, command, monkeypatch):
+    said = []
+
+    async def carry_out(*_, **__):
+        said.append(shown(command))
+
+    monkeypatch.setattr("etcdpilot.cli.restore.carry_out", carry_out)
+    result = CliRunner().invoke(main, ["restore", *words])
+    assert result.exit_code == 0, result.exception
+    return said
+
+
+def test_a_restore_into_another_cluster_suggests_commands_for_that_one(folder, monkeypatch):
+    words = ["./x.db", "-f", "cluster.yaml", "--to", "my other.yaml"]
+    assert said_during_restore(words, Command("status"), monkeypatch) == [
+        "etcdpilot status -f 'my other.yaml'"
+    ]
+
+
+def test_advice_to_repeat_a_command_keeps_what_was_given(folder, monkeypatch):
+    again = Command("restore --of-another-cluster", again=True).option("--lost", "a", "b")
+    words = ["./x.db", "--without-checksum", "--lost", "a", "--lost", "c", "-f", "my other.yaml"]
+    (said,) = said_during_restore(words, again, monkeypatch)
+    assert sorted(said.split(" --")) == [
+        "etcdpilot restore ./x.db -f 'my other.yaml'",
+        *("lost a", "lost b", "lost c", "of-another-cluster", "without-checksum"),
+    ]
+
+
+def test_the_steps_before_the_settings_of_a_program_name_the_cluster_file(folder):
+    output = CliRunner().invoke(main, ["env", "--for", "flannel", "-f", "my other.yaml"]).output
+    assert "etcdpilot pki client flannel -f 'my other.yaml'" in output
+    assert "etcdpilot ctl -f 'my other.yaml' -- put" in output
