@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.notices import Event, Notice, NotifySpec, SentNotices
@@ -69,6 +70,14 @@ def cluster(folder: Path, way: NotifySpec, trouble: Trouble = FULL) -> Any:
         wanted=wanted,
         selection=Selection("/srv/my prod.yaml"),
     )
+
+
+async def test_a_notification_names_the_cluster_file(tmp_path: Path) -> None:
+    way = NotifySpec(command=f"tee {tmp_path / 'out'}")
+    await notify(cluster(tmp_path, way, replace(FULL, remedy=Remedy("Look:", Command("doctor")))))
+    message = json.loads((tmp_path / "out").read_text())
+    assert message["remedy"] == "Look:\n    etcdpilot doctor -f '/srv/my prod.yaml'"
+    assert message["commands"][0]["argv"] == ["etcdpilot", "doctor", "-f", "/srv/my prod.yaml"]
 
 
 async def test_a_notification_command_is_repeated_only_if_it_failed(
