@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from functools import lru_cache
 from pathlib import Path
 
 import click
@@ -25,6 +26,7 @@ def suggestions(text, *, complete=False):
     return list(dict.fromkeys(tuple(shlex.split(SHELL.sub("", each[1]))) for each in found))
 
 
+@lru_cache(4096)
 def parse(words):
     """The name of the command, and its options. Raises what click raises."""
     command, context, rest, names, options = main, None, list(words), [], {}

@@ -1,6 +1,7 @@
 """The program `lab/simulate`: runs many sequences on several processes, and counts."""
 
 import argparse
+import gc
 import multiprocessing
 import os
 import time
@@ -29,6 +30,8 @@ def run_share(seeds):
     """Returns counts, the seeds of each kind of failure, and the processor time."""
     counts, failures, began = Counter(), defaultdict(list), time.process_time()
     with open_site() as site:
+        gc.freeze()  # all modules are imported
+        gc.set_threshold(20_000)
         for seed in seeds:
             sequence = draw(seed)
             run = live(site, sequence)

@@ -4,9 +4,12 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
+from tests.simulation.company import YEAR
+
 
 class Ending(NamedTuple):
-    """`applies` gets the user and the text of the failure."""
+    """Only a dead end can have one: a broken promise always fails. `applies` gets the user, and
+    the text of the failure."""
 
     code: str
     why: str
@@ -14,20 +17,34 @@ class Ending(NamedTuple):
 
 
 def printed(user, pattern):
-    """In the last outputs."""
-    return any(re.search(pattern, each.text) for each in user.results[-6:])
+    """Since nothing fails any more."""
+    end = user.transcript[user.transcript.index("# nothing fails any more") :]
+    return any(re.search(pattern, each) for each in end)
 
 
-def has_lost_hosts(user):
-    return not all(machine.is_on for machine in user.world.machines.values())
+def lost_hosts(user):
+    return [each for each in user.members if not user.world.machines[each["host"]].is_on]
 
 
-# Only a person can answer these, and the output says so.
+def has_expired_original_certificates(user, _):
+    variant = user.site.variant
+    is_late = user.world.seconds > YEAR.total_seconds()
+    return variant.origin == "adopted" and variant.tls == "own" and is_late
+
+
+def is_blocked_by_an_edit(user, _):
+    needs_repair = lost_hosts(user) or printed(user, r"The data of \S+ in \S+ is missing")
+    return needs_repair and printed(
+        user, r"✗ (Cannot (restart|remove) |.* would leave the cluster)"
+    )
+
+
+# Only a person can answer these, and the output asks them.
 QUESTIONS = (
     Ending(
         "all-hosts-gone",
         "Which machines shall the backup be restored on?",
-        lambda user, _: not any(user.world.machines[each["host"]].is_on for each in user.members),
+        lambda user, _: lost_hosts(user) == user.members,
     ),
     Ending(
         "backups-or-auth",
@@ -41,27 +58,24 @@ QUESTIONS = (
     ),
 )
 
-# Known defects.
+# Known defects. Whoever repairs one deletes it here.
 EXCLUSIONS = (
     Ending(
         "adopted-certificates-expire",
         "The certificates with which a cluster was adopted are neither watched nor renewed.",
-        lambda user, _: (
-            user.site.variant.origin == "adopted" and printed(user, "certificate has expired")
-        ),
+        has_expired_original_certificates,
     ),
     Ending(
         "outdated-state",
-        "A copy of the state directory from before a restore, a recovery or a CA rotation is not recognized as outdated.",
+        "A copy of the state directory from before a restore, a recovery or a CA rotation is not "
+        "recognized as outdated.",
         lambda user, _: "state lost" in user.notes and printed(user, "another state directory"),
     ),
     Ending(
         "edit-blocks-repair",
-        "While a host is gone, a change that waits in the cluster file is refused, and with it each repair. "
-        "No message says to take the change back.",
-        lambda user, problem: (
-            has_lost_hosts(user) and re.search(r"Cannot (restart|remove) .* while", problem)
-        ),
+        "While a member is lost, a change that waits in the cluster file is refused, and with it "
+        "each repair. No message says to take the change back.",
+        is_blocked_by_an_edit,
     ),
     Ending(
         "pause-forgotten",

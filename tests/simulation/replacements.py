@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from contextlib import asynccontextmanager, contextmanager
-from functools import cache
+from functools import cache, lru_cache
 from importlib import import_module
 from pkgutil import walk_packages
 from types import SimpleNamespace
@@ -26,7 +26,9 @@ from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.model.survivors import LogEnd
 from etcdpilot.model.versions import Version
 from etcdpilot.observing import clock, consumers, handshake, listeners
+from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries
+from etcdpilot.rendering import running
 from etcdpilot.workflows import backups
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated
@@ -85,6 +87,9 @@ def of_etcdpilot(stage):
         local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
         install.hash_in_advance: lambda directory: None,
         v2_api.is_served: lambda connection: asyncio.sleep(0, False),
+        # Only for speed: these depend on nothing but their arguments.
+        running.canonical: lru_cache(4096)(running.canonical),
+        reading.read_certificates: lru_cache(512)(reading.read_certificates),
         # No program runs on the machine of the user.
         backups.restore_as_test: lambda *_: asyncio.sleep(
             0, SimpleNamespace(holds=True, seconds=0)

@@ -34,7 +34,7 @@ class Run:
         return VARYING.sub("N", self.problem)
 
 
-def live(site, sequence, exclusions=EXCLUSIONS):
+def live(site, sequence):
     site.begin(sequence.variant, 1)
     user, ending, problem = User(site), HEALTHY, ""
     try:
@@ -43,7 +43,7 @@ def live(site, sequence, exclusions=EXCLUSIONS):
         settle(user, hosts_return=sequence.hosts_return)
     except Failure as failure:
         problem = str(failure)
-        allowed = (*QUESTIONS, *exclusions) if isinstance(failure, DeadEnd) else exclusions
+        allowed = (*QUESTIONS, *EXCLUSIONS) if isinstance(failure, DeadEnd) else ()
         ending = next((each.code for each in allowed if each.applies(user, problem)), FAILED)
     transcript = "\n".join(user.transcript).replace(str(site.root), "")
     return Run(ending, problem, transcript, user.counts)
@@ -62,13 +62,14 @@ def act(user, action):
 
 
 def followable(user, result):
-    """The suggestions, as printed. The user only fills in a spare host, or the newest backup."""
+    """The suggestions from the first error on, as printed. The user only fills in a spare host, or
+    the newest backup."""
     host = user.spare_hosts()[0]
     filled = [
         ("restore", "latest", *words[2:])
         if words[:2] == ("restore", "FILE")
         else tuple(host if word == "HOST" else word for word in words)
-        for words in advice.suggestions(result.text, complete=True)
+        for words in advice.suggestions(result.text[max(result.text.find("✗"), 0) :], complete=True)
     ]
     complete = [words for words in filled if not any(map(advice.PLACEHOLDER.fullmatch, words))]
     return [words for words in complete if advice.parse(words)[0] in (*CHANGING, *LOOKING)]

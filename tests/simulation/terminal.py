@@ -48,12 +48,19 @@ class Command(Controller):
     of its death, and its files are put back as they were then."""
 
     def __init__(self, stage, home, killed_at):
-        self.stage, self.home, self.moments_left = stage, home, killed_at
+        """`killed_at`: the number of a moment, or the beginning of the last finished step."""
+        self.stage, self.home, self.killed_at, self.moments = stage, home, killed_at, 0
         self.screen, self.task = Screen(), None
 
     def moment(self):
-        self.moments_left -= 1
-        if self.moments_left == 0:
+        self.moments += 1
+        is_named = isinstance(self.killed_at, str)
+        is_due = (
+            f"] {self.killed_at}" in self.screen.getvalue()
+            if is_named
+            else self.moments == self.killed_at
+        )
+        if is_due and not self.is_dead:
             self.is_dead = True
             self.last_files, self.last_text = folder.copy_of(self.home), self.screen.getvalue()
             if self.task is not None:

@@ -10,6 +10,9 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.applying.engine import carry_out
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.answers import MemberEntry
+from etcdpilot.model.cluster import TlsMode
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.last_run import LastRun
 from etcdpilot.model.membership import MemberState
@@ -22,19 +25,42 @@ from etcdpilot.planning.recovering import quorum_refusals
 from etcdpilot.planning.restoring import restore_plan
 from etcdpilot.workflows.machines import left_machines, note_machines, note_newcomers
 from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.doubles.simulated_host import SimulatedHost
 from tests.states import writing
 from tests.unit.clusters import cluster, planning_input
 from tests.unit.clusters import member as a_member
+from tests.unit.test_changing import BEFORE, plain
 from tests.unit.test_planning import formed
-from tests.unit.test_random_commands import User
 from tests.unit.test_restoring import restore_of
+
+
+def running() -> SimulatedCluster:
+    """Three members, with all their files."""
+    members = [plain(number) for number in range(3)]
+    site = SimulatedCluster(cluster(*members, tls={"mode": TlsMode.OFF}, version=BEFORE))
+    for member_id, member in enumerate(members, 0x100):
+        site.hosts[member.name] = SimulatedHost(
+            binary=BEFORE, ran=BEFORE, enabled=True, running=True, data=member_id
+        )
+        site.entries.append(
+            MemberEntry(member_id, member.name, member.advertise_peer_urls, (), False)
+        )
+    ids = tuple((entry.name, as_hex(entry.id)) for entry in site.entries)
+    site.recorded = replace(site.recorded, formed=True, member_ids=ids)
+    site.elect()
+
+    async def apply() -> None:
+        async for _ in carry_out(planned(site), site):
+            pass
+
+    asyncio.run(apply())
+    return site
 
 
 def renamed(*names: str, port: str = "2380") -> SimulatedCluster:
     """A running cluster of three members. The cluster file has other names for the members `names`.
     With another `port`, it has new members on their hosts instead."""
-    site = User().site
-    site.watchers.clear()
+    site = running()
     before = site.wanted.members
     for member in before:
         if member.name in names:
@@ -85,7 +111,7 @@ def test_no_member_joins_on_a_host_where_another_one_still_votes() -> None:
 def test_renumbered_members_are_refused_while_the_removed_member_still_exists() -> None:
     """The cluster file no longer has the first member, and another member gets its name, etcd-0.
     The two could be confused."""
-    site = User().site
+    site = running()
     _, *others = site.wanted.members
     members = tuple(replace(each, name=f"etcd-{number}") for number, each in enumerate(others))
     site.hosts |= {

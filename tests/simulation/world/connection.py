@@ -56,6 +56,7 @@ class MemoryConnection:
                 await asyncio.sleep(pause)
 
     async def find_problem(self, within):
+        await asyncio.sleep(0)  # a failure takes time, in which other calls try this endpoint too
         text = "Connection refused" if self.outcome is Outcome.REFUSED else self.outcome.value
         return not_sent(self.endpoint, text, PROBLEMS.get(self.outcome))
 
@@ -67,7 +68,11 @@ class MemoryConnection:
 
     def stub(self, method):
         async def call(request, timeout, metadata):
-            return self.answer(method, request, metadata)
+            try:
+                return self.answer(method, request, metadata)
+            except grpc.aio.AioRpcError:
+                await asyncio.sleep(0)
+                raise
 
         if method is LEASE_KEEP_ALIVE:
             return lambda metadata: KeepAliveStream(self, metadata)

@@ -1,0 +1,72 @@
+"""Short sequences, each with one thing that must hold."""
+
+import pytest
+
+from tests.simulation.actions import edit, fault
+from tests.simulation.health import why_unhealthy
+from tests.simulation.sequence import followable, settle
+from tests.simulation.terminal import KILLED
+from tests.simulation.variants import HOSTS, OLD_PATCHED
+
+
+def learners(user):
+    return [each.id for each in user.world.leader.store.members.values() if each.is_learner]
+
+
+def interrupt_join(user):
+    assert user.type(f"member add etcd-3 {HOSTS[3]}", killed_at="start etcd-3").code == KILLED
+    assert learners(user)
+
+
+def follow(user, result):
+    """The first suggestion, which must succeed."""
+    assert user.type_literally(followable(user, result)[0]).code == 0, user.transcript[-1]
+
+
+@pytest.mark.parametrize("change", ["upgrade", "option"])
+def test_an_interrupted_join_is_finished_together_with_the_next_change(begin, change):
+    user = begin()
+    interrupt_join(user)
+    if change == "upgrade":
+        user.type(f"upgrade {OLD_PATCHED} --etcd-dir {user.site.binaries(OLD_PATCHED)}")
+    else:
+        edit(user, "option", 0)
+        user.type("apply")
+    assert why_unhealthy(user) == ""
+
+
+def test_a_learner_without_its_data_is_removed_and_joins_again(begin):
+    """If a member has fewer log entries than the leader expects, etcd ends with "tocommit is out of
+    range"."""
+    user = begin()
+    interrupt_join(user)
+    [before] = learners(user)
+    fault(user, "wipe", 3)
+    user.type("apply")
+    assert before in user.world.leader.store.removed
+    assert why_unhealthy(user) == ""
+
+
+def test_no_healthy_member_is_removed_while_a_failed_one_cannot_be_replaced(begin):
+    user = begin()
+    user.type(f"member add etcd-3 {HOSTS[3]}")
+    fault(user, "lose", 0)
+    user.type("member replace etcd-0")
+    user.type("member remove etcd-3")
+    assert "etcd-3" in [each.name for each in user.world.leader.store.members.values()]
+
+
+def test_a_member_whose_line_was_deleted_is_removed_by_the_suggested_command(begin):
+    user = begin(members=5, selection="--state")
+    edit(user, "members", 1)
+    follow(user, user.type("apply"))
+    assert why_unhealthy(user) == ""
+
+
+def test_after_a_recovery_without_most_hosts_the_advice_leads_to_new_ones(begin):
+    user = begin()
+    fault(user, "lose", 0)
+    fault(user, "lose", 1)
+    assert user.type("recover quorum --lost etcd-0 --lost etcd-1").code == 0
+    settle(user, hosts_return=False)
+    assert len(user.world.leader.store.voters) == 3
