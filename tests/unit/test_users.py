@@ -35,6 +35,7 @@ from etcdpilot.planning import plan
 from etcdpilot.planning.users import unknown_user_refusals, with_users
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulation import LineCut
+from tests.states import writing
 from tests.unit.clusters import cluster, without_tls
 
 HEAD = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: a, host: 10.0.0.1}]\n"
@@ -313,7 +314,7 @@ def test_authentication_is_disabled_again_if_the_answer_to_enabling_it_is_lost(
 
     auth = Auth()
     monkeypatch.setattr(users, "auth_of", lambda context: auth)
-    state, wanted = SimpleNamespace(root=tmp_path), SimpleNamespace(consumers=())
+    state, wanted = writing(tmp_path), SimpleNamespace(consumers=())
     context: Any = SimpleNamespace(reconnect=reconnect, state=state, wanted=wanted)
 
     async def enable() -> None:
