@@ -12,12 +12,8 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.cli.backup import schedule
-from etcdpilot.cli.backup.schedule import require_files_of_root
-from etcdpilot.cli.ctl import own_environment
 from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.console.endpoints import ExternalCluster
-from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.files import permissions
 from etcdpilot.files.permissions import find_weakness, is_private_group
 from etcdpilot.files.reading import read_text
@@ -37,6 +33,10 @@ from etcdpilot.releases.local_binaries import HERE, named, on_path
 from etcdpilot.rendering.consumer_commands import check_command
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import password_of, password_path, provide_password
+from etcdpilot.workflows.etcdctl import own_environment
+from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.timers import jobs
+from etcdpilot.workflows.timers.jobs import require_files_of_root
 from tests.local.another_user import NOBODY, as_root, give_to_nobody
 from tests.local.commands import Folder
 from tests.states import writing
@@ -145,7 +145,7 @@ def test_a_timer_of_root_does_not_run_an_etcdpilot_that_another_user_can_change(
 ) -> None:
     chosen = SelectedCluster(tmp_path / "cluster.yaml", cluster(), tmp_path / "state", ())
     code = {"/": 0, "/srv": 0, "/srv/venv": NOBODY}
-    monkeypatch.setattr(schedule, "own_code", lambda: code)
+    monkeypatch.setattr(jobs, "own_code", lambda: code)
     with pytest.raises(Refused, match="nobody can change it") as refused:
         require_files_of_root(chosen, "upkeep install")
     assert refused.value.why == "/srv/venv belongs to nobody."

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.applying import scheduling
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.backups import BackupSpec, OnMembers
 from etcdpilot.model.errors import HostFailed, SpecError
@@ -24,6 +23,7 @@ from etcdpilot.rendering.schedule import (
     service_text,
     timer_text,
 )
+from etcdpilot.workflows.timers import scheduling
 from tests.local.raw_etcd import usual_binaries
 from tests.local.snapshot_lab import Filled, fill_in_bulk, one_member
 from tests.unit.clusters import cluster

@@ -167,7 +167,7 @@ def said_during_restore(words, command, monkeypatch):
     async def carry_out(*_, **__):
         said.append(shown(command))
 
-    monkeypatch.setattr("etcdpilot.cli.restore.carry_out", carry_out)
+    monkeypatch.setattr("etcdpilot.workflows.execute.execute", carry_out)
     result = CliRunner().invoke(main, ["restore", *words])
     assert result.exit_code == 0, result.exception
     return said

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -13,7 +14,6 @@ from unittest.mock import AsyncMock
 import pytest
 from click.testing import CliRunner, Result
 
-from etcdpilot.applying import scheduling
 from etcdpilot.backups import collecting
 from etcdpilot.backups.catalogue import manifest_bytes
 from etcdpilot.backups.checking import snapshot_named
@@ -27,7 +27,7 @@ from etcdpilot.console.status import backups_text
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.libs.snapshot.values import Expected, RetentionPolicy
 from etcdpilot.model.backups import BackupSpec, LastBackup, OnMembers
-from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.errors import Busy, HostFailed, SpecError
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.membership import Membership
 from etcdpilot.model.observation import EtcdObservation, Observation
@@ -42,6 +42,7 @@ from etcdpilot.rendering.schedule import enabled_timer, on_members
 from etcdpilot.state import schedules
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import note_backup
+from etcdpilot.state.lock import locked
 from etcdpilot.state.records import IDENTITY, LAST_BACKUP, SCHEDULES, Identity, NotedSchedules
 from etcdpilot.state.restores import note_former
 from etcdpilot.state.schedules import (
@@ -53,6 +54,7 @@ from etcdpilot.state.schedules import (
 from etcdpilot.workflows import take_over
 from etcdpilot.workflows.backup_schedule import collect
 from etcdpilot.workflows.status import known_backups
+from etcdpilot.workflows.timers import scheduling
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost
 from tests.states import writing
@@ -395,7 +397,8 @@ def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
         assert arguments[1:3] == ("theirs", RetentionPolicy(daily=7))
         return (), (SimpleNamespace(name="the-old-one"),)
 
-    monkeypatch.setattr("etcdpilot.cli.backup.save.take_backup", take_backup)
+    monkeypatch.setattr("etcdpilot.cli.backup.save.opened", lambda *_: nullcontext())
+    monkeypatch.setattr("etcdpilot.workflows.backups.take_backup", take_backup)
     monkeypatch.setattr("etcdpilot.console.backups.saved_text", str)
     monkeypatch.setattr("etcdpilot.workflows.backups.prune", prune)
     (tmp_path / "cluster.yaml").write_text(f"{EXTERNAL}backup: {{keep: {{daily: 7}}}}\n")
@@ -441,3 +444,24 @@ def test_removing_the_schedule_names_the_timer_that_takes_the_backups(
     (tmp_path / "cluster.yaml").write_text(ON_HOSTS)
     output = run_schedule(tmp_path, "--remove").output
     assert "etcdpilot-upkeep-prod.timer takes the backups" in output and "upkeep install" in output
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "backup schedule --cron",
+        "backup schedule --remove",
+        "upkeep install --cron",
+        "upkeep install --remove",
+    ],
+)
+def test_timers_are_not_changed_while_another_command_is_at_work(
+    words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scheduling, "own_command", lambda: "/bin/x")
+    file, state = tmp_path / "cluster.yaml", StateFolder(tmp_path / "state")
+    file.write_text(f"{EXTERNAL}backup: {{schedule: daily}}\n")
+    command = [*words.split(), "-f", str(file), "--state", str(state.root)]
+    with locked(state, "restart", datetime.now(UTC)):
+        assert isinstance(CliRunner().invoke(main, command).exception, Busy)
+    assert CliRunner().invoke(main, command).exit_code == 0

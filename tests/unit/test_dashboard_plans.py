@@ -96,7 +96,7 @@ async def test_a_second_approval_leads_to_the_run_of_the_first_one(
         dialog.show_event(Started(1, STEP))
         await may_end.wait()
 
-    monkeypatch.setattr(proposals, "carry_out_on", carry_out)
+    monkeypatch.setattr(proposals, "execute_on", carry_out)
     monkeypatch.setattr(cluster, "choose", lambda: None)
     record_run(cluster, "pki renew", NOW - timedelta(days=1)).end(None)
     browser = Browser(cluster, tmp_path, changes=True)

@@ -14,12 +14,10 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.cli.plan import make_plan
 from etcdpilot.cli.up import UpOptions, require_same_settings, what_next
 from etcdpilot.clusterfile.edit import set_member
 from etcdpilot.clusterfile.write import LocalMember, local_file
 from etcdpilot.console.dialog import confirm
-from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.model.errors import (
     Busy,
     EtcdpilotError,
@@ -57,6 +55,8 @@ from etcdpilot.workflows.execute import (
     require_complete,
 )
 from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.plan_files import make_plan
+from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.upgrade import upgrade_to
 from tests.states import writing
 from tests.unit.clusters import planning_input

@@ -11,7 +11,6 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
-from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
 from etcdpilot.model.advice import Command, Remedy
@@ -20,6 +19,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.observing.external import endpoints_of, names_of
 from etcdpilot.planning.external import for_external_cluster
 from etcdpilot.workflows.external import option_for
+from etcdpilot.workflows.selected import SelectedCluster
 
 OURS = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: etcd-0, host: 10.0.0.1}]\n"
 GIVEN = ExternalCluster(("https://10.9.9.9:2379",))

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.console import external_members
-from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.model.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.errors import SpecError
@@ -156,11 +155,7 @@ async def test_a_replacement_needs_the_name_of_the_member_not_its_id() -> None:
     assert caught.value.remedy.endswith("etcdpilot member replace c 10.0.0.9")
 
 
-def test_a_member_with_a_new_address_must_restart_also_if_it_was_named_by_its_id(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_a_member_with_a_new_address_must_restart_also_if_it_was_named_by_its_id() -> None:
     row = SimpleNamespace(name="c", id="a3", peer_urls=("http://10.0.0.9:2380",))
-    done = SimpleNamespace(status=SimpleNamespace(members=(row,)))
-    monkeypatch.setattr(external_members, "carry_out", lambda *_, **__: done)
-    external_members.update(ExternalCluster(), "00a3", "10.0.0.9", yes=True, events=False)
-    assert "--initial-advertise-peer-urls=http://10.0.0.9:2380" in capsys.readouterr().out
+    text = external_members.moved_text("00a3", SimpleNamespace(members=(row,)), 1)
+    assert "--initial-advertise-peer-urls=http://10.0.0.9:2380" in text

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.journal import journal_lines
+from etcdpilot.console.journal import journal_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal, entries
+from etcdpilot.workflows.history import ClusterHistory
 from tests.states import writing
 
 
@@ -22,7 +23,9 @@ def test_the_journal_shows_each_step_once_with_its_result(tmp_path: Path) -> Non
     second.write("done", "start etcd-0", begin + timedelta(seconds=4))
     second.write("started", "stop etcd-1", begin + timedelta(seconds=5))
     second.write("failed", "stop etcd-1", begin + timedelta(seconds=6), "no answer")
-    shown = journal_lines(list(entries(StateFolder(tmp_path))))
+    shown = [
+        journal_line(*step) for step in ClusterHistory(tuple(entries(StateFolder(tmp_path)))).steps
+    ]
     assert [click.unstyle(line) for line in shown] == [
         "2026-12-23 12:00:00  ann  ✗ unfinished  start etcd-0",
         "2026-12-23 12:00:01  ann  ✗ stale       stop etcd-1: the leader changed",

@@ -12,13 +12,8 @@ from types import SimpleNamespace
 import pytest
 from click.testing import CliRunner
 
-from etcdpilot.applying import scheduling
-from etcdpilot.applying.scheduling import Installed
-from etcdpilot.cli.apply import apply_proposal
 from etcdpilot.cli.main import main
-from etcdpilot.cli.upkeep.install import install_here, upkeep_job
 from etcdpilot.clusterfile.load import load
-from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.backups import BackupSpec
 from etcdpilot.model.codec import decode, encode
@@ -59,6 +54,12 @@ from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows import operations
 from etcdpilot.workflows.destroy import archive
 from etcdpilot.workflows.execute import CurrentFile
+from etcdpilot.workflows.plan_files import applying_proposal
+from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.timers import scheduling
+from etcdpilot.workflows.timers.installing import install_timer
+from etcdpilot.workflows.timers.jobs import upkeep_job
+from etcdpilot.workflows.timers.scheduling import Installed
 from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.maintenance import renew_certificates
 from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
@@ -306,6 +307,7 @@ def test_the_service_can_write_only_to_its_own_directories() -> None:
 
 
 def test_the_password_of_a_proxy_is_not_written_into_the_unit(
+    tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     written: list[tuple[Job, dict[str, str]]] = []
@@ -314,19 +316,12 @@ def test_the_password_of_a_proxy_is_not_written_into_the_unit(
         written.append((job, secrets))
         return Installed("u.timer", (), "")
 
-    async def try_in_unit(job: Job, secrets: dict[str, str], *words: str) -> str:
-        return ""
-
     monkeypatch.setenv("HTTPS_PROXY", "http://jo:s3cret@proxy:3128")
-    monkeypatch.setattr(scheduling, "require_systemd", lambda command: None)
-    monkeypatch.setattr("etcdpilot.cli.upkeep.install.continue_as_root", lambda instead: None)
-    monkeypatch.setattr(scheduling, "make_writable", lambda job: None)
     monkeypatch.setattr(scheduling, "install", install)
-    monkeypatch.setattr(scheduling, "try_in_unit", try_in_unit)
-    chosen = SelectedCluster(Path("c.yaml"), cluster(), Path(".etcdpilot/c"), ())
+    chosen = SelectedCluster(Path("c.yaml"), cluster(), tmp_path / "state", ())
     monkeypatch.setattr(scheduling, "own_command", lambda: "/bin/x")
     job = replace(upkeep_job(chosen, None), user="jo")
-    asyncio.run(install_here(job, chosen, force=False))
+    asyncio.run(install_timer(chosen, job, cron=False))
     ((job, secrets),) = written
     assert "s3cret" not in service_text(job) and job.environment_file in service_text(job)
     assert secrets["HTTPS_PROXY"].startswith("http://jo:s3cret@")
@@ -426,21 +421,18 @@ async def test_a_spare_host_that_cannot_be_used_is_reported_with_the_reason(
 
 @pytest.mark.parametrize(("host", "command"), [("10.0.0.8", "apply"), ("10.0.0.9", "upkeep run")])
 def test_an_interrupted_replacement_is_finished_by_apply(
-    host: str, command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    host: str, command: str, tmp_path: Path
 ) -> None:
     """`upkeep run` proposes nothing more if the new host is in the cluster file already."""
-
-    def carry_out(*_: object, **__: object) -> None:
-        raise StalePlanError("The saved plan is out of date.")
-
-    monkeypatch.setattr("etcdpilot.cli.apply.carry_out_anywhere", carry_out)
     file = tmp_path / "cluster.yaml"
     file.write_text(ON_HOSTS)
     proposed = replace(DEAD[0], host=host)
-    with pytest.raises(StalePlanError) as caught:
-        apply_proposal(
-            str(file), None, Plan("prod", Membership(), ()), proposed, yes=True, events=False
-        )
+    chosen = SelectedCluster(file, load(ON_HOSTS).spec, tmp_path / "state", ())
+    with (
+        pytest.raises(StalePlanError) as caught,
+        applying_proposal(chosen, Plan("prod", Membership(), ()), proposed),
+    ):
+        raise StalePlanError("The saved plan is out of date.")
     assert caught.value.remedy.endswith(f"etcdpilot {command}")
 
 

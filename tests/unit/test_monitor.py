@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
 
-from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.diagnosing import thresholds
 from etcdpilot.diagnosing.forecast import days_until_full, growth
 from etcdpilot.etcd.endpoints import Endpoint
@@ -41,6 +40,7 @@ from etcdpilot.model.plans import PlannedStep
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.steps import RestartMember
 from etcdpilot.workflows.diagnose import diagnosis_of
+from etcdpilot.workflows.selected import SelectedCluster
 from tests.grafana_schema import schema_problems
 from tests.unit.clusters import cluster, member
 from tests.unit.doctor_evidence import NOW, cluster_evidence, desired

@@ -16,7 +16,6 @@ import pytest
 
 from etcdpilot.applying import upgrades as applying
 from etcdpilot.applying.engine import carry_out
-from etcdpilot.cli.upgrade import complete_release
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.cluster import Automatic, Directory, TlsMode
 from etcdpilot.model.errors import ClusterFailed, SpecError
@@ -34,7 +33,7 @@ from etcdpilot.model.versions import Version
 from etcdpilot.planning import plan
 from etcdpilot.planning.last_runs import files_as_they_were
 from etcdpilot.rendering.marker import marker_text, read_marker, with_last_run, without_last_run
-from etcdpilot.workflows.upgrade import upgrades
+from etcdpilot.workflows.upgrade import complete_release, upgrades
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import LONG
 from tests.unit import test_changing as changing

@@ -4,107 +4,36 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
-from dataclasses import replace
-from itertools import pairwise
-from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 import click
 
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
-from etcdpilot.console.selecting import SelectedCluster, need_credentials, with_file
-from etcdpilot.model.cluster import MemberSpec
-from etcdpilot.model.errors import Refused
-from etcdpilot.model.users import ROOT
-from etcdpilot.model.v2_api import OFF_BY_DEFAULT
-from etcdpilot.model.versions import Version
+from etcdpilot.console.endpoints import ExternalCluster, external_environment
+from etcdpilot.console.invocation import (
+    FILE,
+    Invocation,
+    shared,
+)
 from etcdpilot.releases.etcdctl import (
-    EtcdctlConnection,
-    environment_for,
     find_etcdctl,
     leave_to_user,
-    require_v2,
 )
-from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.users import root_password
-
-if TYPE_CHECKING:
-    pass
+from etcdpilot.workflows.etcdctl import (
+    own_environment,
+    run_etcdctl,
+    takes_one_endpoint,
+)
 
 
 @click.command(context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
-@with_file
+@shared(FILE)
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
-def ctl(file: str | None, state: str | None, arguments: tuple[str, ...]) -> None:
+def ctl(call: Invocation, arguments: tuple[str, ...]) -> None:
     """Run etcdctl with endpoints and certificates set: etcdpilot ctl -- get --prefix /"""
-    chosen = choose_cluster(file, state, ExternalCluster())
+    chosen = call.choose_cluster()
     if isinstance(chosen, ExternalCluster):
         run_on_external(chosen, arguments)
-    tool = find_etcdctl(chosen.wanted)
-    use_v2 = os.environ.get("ETCDCTL_API") == "2"
-    if use_v2:
-        require_v2(chosen.wanted)
-    variables = own_environment()
-    sys.stdout.flush()
-    if reached_through_ssh(chosen):
-        import asyncio
-
-        sys.exit(
-            asyncio.run(run_through_hosts(chosen, [tool, *arguments], variables, use_v2=use_v2))
-        )
-    target = replace(access(chosen), endpoints=without_old_members(chosen))
-    if takes_one_endpoint(arguments):
-        import asyncio
-
-        target = replace(target, endpoints=asyncio.run(best_endpoint(chosen)))
-    settings = leave_to_user(
-        client_environment(target, chosen.wanted.version, use_v2=use_v2), arguments
-    )
-    settings |= root_login(chosen, arguments)
-    # The process itself becomes etcdctl: its input, output and exit code are etcdctl's own.
-    os.execve(tool, [tool, *arguments], {**variables, **settings})
-
-
-def without_old_members(chosen: SelectedCluster) -> tuple[str, ...]:
-    """The client URLs. Not of members that have missed a restore: the old cluster may answer."""
-    state = StateFolder(chosen.state)
-    if not state.was_restored:
-        return chosen.wanted.client_urls
-    import asyncio
-
-    from etcdpilot.observing.recorded_state import may_have_missed_a_restore
-
-    if not may_have_missed_a_restore(state, chosen.wanted.names):
-        return chosen.wanted.client_urls
-    old = asyncio.run(avoided_members(chosen)) & chosen.wanted.names
-    urls = {url for name in old for url in chosen.wanted.member(name).advertise_client_urls}
-    own = tuple(url for url in chosen.wanted.client_urls if url not in urls)
-    return own or chosen.wanted.client_urls
-
-
-async def avoided_members(chosen: SelectedCluster) -> frozenset[str]:
-    from etcdpilot.observing.members import reconsider_avoided
-    from etcdpilot.workflows import opening
-
-    async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
-        await reconsider_avoided(context.connection)
-        return context.connection.avoided
-
-
-def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[str, str]:
-    """Without TLS, etcdpilot logs in with a password if the cluster has users."""
-    if chosen.wanted.encrypted or any(word.startswith("--user") for word in arguments):
-        return {}
-    password = root_password(StateFolder(chosen.state.absolute()))
-    return {"ETCDCTL_USER": ROOT, "ETCDCTL_PASSWORD": password} if password else {}
-
-
-def own_environment() -> dict[str, str]:
-    """This process's environment, without variables that etcdctl reads as options, and without our
-    passphrases."""
-    own = ("ETCD_", "ETCDCTL_", "ETCDUTL_", "ETCDPILOT_")
-    return {name: value for name, value in os.environ.items() if not name.startswith(own)}
+    run_etcdctl(chosen, arguments)
 
 
 def run_on_external(chosen: ExternalCluster, arguments: tuple[str, ...]) -> NoReturn:
@@ -117,122 +46,3 @@ def run_on_external(chosen: ExternalCluster, arguments: tuple[str, ...]) -> NoRe
     sys.stdout.flush()
     settings = leave_to_user(settings, arguments)
     os.execve(tool, [tool, *arguments], {**own_environment(), **settings})
-
-
-def external_environment(chosen: ExternalCluster) -> dict[str, str]:
-    """The variables for etcdctl, without the password."""
-    variables = {
-        "ETCDCTL_ENDPOINTS": ",".join(chosen.endpoints),
-        "ETCDCTL_CACERT": absolute(chosen.cacert),
-        "ETCDCTL_CERT": absolute(chosen.cert),
-        "ETCDCTL_KEY": absolute(chosen.key),
-        "ETCDCTL_USER": (chosen.user or "").partition(":")[0],
-    }
-    return {name: value for name, value in variables.items() if value}
-
-
-def absolute(path: str | None) -> str:
-    return str(Path(path).absolute()) if path else ""
-
-
-def takes_one_endpoint(arguments: Sequence[str]) -> bool:
-    """Whether this command works with one endpoint only. False if the user has named endpoints."""
-    words = [word for word in arguments if not word.startswith("-")]
-    named = any(word.partition("=")[0] == "--endpoints" for word in arguments)
-    return not named and ("snapshot", "save") in pairwise(words)
-
-
-async def best_endpoint(chosen: SelectedCluster) -> tuple[str, ...]:
-    from etcdpilot.backups.source import choose_source
-    from etcdpilot.workflows import opening
-
-    async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
-        return first_client_url(context.wanted.member(await choose_source(context.connection)))
-
-
-def client_environment(
-    target: EtcdctlConnection, release: Version | None, *, use_v2: bool
-) -> dict[str, str]:
-    """The variables for etcdctl. Since 3.4, version 3 of the API is the default. etcdctl 3.6 and
-    later warn about its variable, so it is left out."""
-    found = environment_for(target, use_v2=use_v2)
-    if use_v2 or (release is not None and release.line < OFF_BY_DEFAULT):
-        return found
-    return {name: value for name, value in found.items() if name != "ETCDCTL_API"}
-
-
-def reached_through_ssh(chosen: SelectedCluster) -> bool:
-    if not chosen.wanted.abilities.uses_ssh:
-        return False
-    from etcdpilot.hosts.cluster_hosts import needs_tunnels
-
-    return needs_tunnels(chosen.wanted)
-
-
-async def run_through_hosts(
-    chosen: SelectedCluster, argv: list[str], variables: dict[str, str], *, use_v2: bool
-) -> int:
-    """Run etcdctl as a child process, whose connections go through those to the hosts. Returns its
-    exit code."""
-    import asyncio
-    from contextlib import suppress
-
-    from etcdpilot.backups.source import choose_source
-    from etcdpilot.observing.members import reconsider_avoided
-    from etcdpilot.workflows import opening
-
-    async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
-        await reconsider_avoided(context.connection)
-        avoided, members = context.connection.avoided, context.wanted.members
-        members = tuple(each for each in members if each.name not in avoided) or members
-        if takes_one_endpoint(argv[1:]):
-            members = (context.wanted.member(await choose_source(context.connection)),)
-        urls = [
-            tunnelled_url(url, context.hosts.tunnels.get(member.name))
-            for member in members
-            for url in first_client_url(member)
-        ]
-        if context.hosts.tunnels:
-            require_loopback_named(chosen)
-        state = chosen.state.absolute() if chosen.wanted.encrypted else None
-        settings = leave_to_user(
-            client_environment(
-                EtcdctlConnection(tuple(urls), state), chosen.wanted.version, use_v2=use_v2
-            ),
-            argv[1:],
-        )
-        settings |= root_login(chosen, argv[1:])
-        child = await asyncio.create_subprocess_exec(*argv, env={**variables, **settings})
-        while True:
-            # Ctrl-C reaches both processes. etcdctl handles it, and its exit code is returned.
-            with suppress(asyncio.CancelledError):
-                return await child.wait()
-
-
-def first_client_url(member: MemberSpec) -> tuple[str, ...]:
-    return member.advertise_client_urls[:1]
-
-
-def tunnelled_url(url: str, port: int | None) -> str:
-    """The URL of a member, or of the port on this machine that is tunnelled to it."""
-    return f"{url.partition('://')[0]}://127.0.0.1:{port}" if port else url
-
-
-def require_loopback_named(chosen: SelectedCluster) -> None:
-    """etcdctl only accepts certificates for the name that it connects to, and here that is
-    127.0.0.1."""
-    tls = chosen.wanted.tls
-    if chosen.wanted.encrypted and not tls.loopback_names and "127.0.0.1" not in tls.extra_names:
-        raise Refused(
-            "etcdctl cannot reach these members through SSH with their present certificates.",
-            why="It would connect to them by 127.0.0.1, which their certificates do not name.",
-            remedy="Use `etcdpilot kv` instead, or run etcdctl on one of the hosts.",
-        )
-
-
-def access(chosen: SelectedCluster) -> EtcdctlConnection:
-    if chosen.wanted.encrypted:
-        need_credentials(chosen, "ctl")
-    return EtcdctlConnection(
-        chosen.wanted.client_urls, chosen.state.absolute() if chosen.wanted.encrypted else None
-    )

@@ -10,25 +10,22 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.dialog import Format, Terminal, confirm_name, format_of
-from etcdpilot.console.options import DIFF, EVENTS
-from etcdpilot.console.selecting import (
-    LOCAL_FOLDER,
-    NoClusterFile,
-    select_cluster,
-    with_file,
-    with_output,
+from etcdpilot.console.dialog import Terminal, confirm_name
+from etcdpilot.console.invocation import (
+    DIFF,
+    EVENTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
 )
+from etcdpilot.console.selecting import LOCAL_FOLDER, NoClusterFile, select_cluster
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.sentences import listed
-from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import SCHEDULES
-from etcdpilot.state.schedules import is_installed, timer_name, upkeep_timer
 
 if TYPE_CHECKING:
-    from etcdpilot.model.cluster import ClusterSpec
     from etcdpilot.model.plans import Plan
     from etcdpilot.workflows.destroy import Destroyed
     from etcdpilot.workflows.opening import ClusterContext
@@ -36,10 +33,7 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.argument("name", required=False)
-@with_file
-@with_output
-@EVENTS
-@DIFF
+@shared(FILE, OUTPUT, EVENTS, DIFF)
 @click.option(
     "--yes-i-mean",
     "meant",
@@ -61,15 +55,7 @@ if TYPE_CHECKING:
     help="Free only this host. Its member must have left the cluster.",
 )
 def destroy(
-    name: str | None,
-    file: str | None,
-    state: str | None,
-    output: str,
-    events: bool,
-    meant: str | None,
-    yes: bool,
-    gone: tuple[str, ...],
-    host: str | None,
+    call: Invocation, name: str | None, meant: str | None, gone: tuple[str, ...], host: str | None
 ) -> None:
     """End a cluster and free its hosts for another one. NAME is a local cluster.
 
@@ -77,63 +63,53 @@ def destroy(
     are renamed, not deleted. Services, configuration, certificates and their keys are removed. The
     binaries of etcd are removed too, unless another service uses them.
     """
-    from etcdpilot.workflows.destroy import destroy as carry_out
+    from etcdpilot.workflows import destroy as workflow
 
-    if yes and meant is None:
+    if call.yes and meant is None:
         meant = ""
     if host is not None:
-        free_host(name, file, state, host, meant, format_of(output, events=events))
+        free_host(call, name, host, meant)
         return
-    chosen = select_cluster(str(LOCAL_FOLDER / name / "cluster.yaml") if name else file, state)
+    chosen = select_cluster(
+        str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state
+    )
     nothing = f"No member of {chosen.wanted.name} runs."
-    cron_line = StateFolder(chosen.state).read(SCHEDULES).cron_line
     terminal = Terminal(
         lambda context, plan: confirm(context, meant),
-        format_of(output, events=events),
+        call.format,
         nothing,
     )
-    destroyed = asyncio.run(carry_out(chosen.file, chosen.state, frozenset(gone), terminal))
+    destroyed = asyncio.run(workflow.destroy(chosen.file, chosen.state, frozenset(gone), terminal))
     if destroyed is None:
         return
-    if output == "json":
+    if call.wants_json:
         data = [asdict(each) for each in destroyed.data]
         state = str(destroyed.state) if destroyed.state else None
         click.echo(documents.line({"cluster": destroyed.cluster, "state": state, "data": data}))
     else:
-        say("\n".join([kept_text(destroyed), *schedule_text(destroyed, cron_line)]))
+        say("\n".join([kept_text(destroyed), *schedule_text(destroyed)]))
 
 
-def schedule_text(destroyed: Destroyed, cron_line: str) -> list[str]:
+def schedule_text(destroyed: Destroyed) -> list[str]:
     """How to remove what would still start etcdpilot regularly for this cluster."""
-    lines, cluster = [], destroyed.cluster
+    lines = []
     choice = f" -f {shlex.quote(f'{destroyed.state}/cluster.yaml')}" if destroyed.contained else ""
-    for unit, command in (
-        (timer_name(cluster), "backup schedule"),
-        (upkeep_timer(cluster), "upkeep install"),
-    ):
-        if is_installed(unit):
-            lines += [
-                f"! This machine still has {unit}.timer, which would fail from now on. To remove it:",
-                f"    etcdpilot {command} --remove{choice}",
-            ]
-    if cron_line:
+    for unit, command in destroyed.timers:
+        lines += [
+            f"! This machine still has {unit}.timer, which would fail from now on. To remove it:",
+            f"    etcdpilot {command} --remove{choice}",
+        ]
+    if cron_line := destroyed.cron_line:
         lines += ["! If your crontab has this line, delete it:  crontab -e", f"    {cron_line}"]
     return lines
 
 
-def free_host(
-    name: str | None,
-    file: str | None,
-    state: str | None,
-    host: str,
-    meant: str | None,
-    output: Format,
-) -> None:
+def free_host(call: Invocation, name: str | None, host: str, meant: str | None) -> None:
     """Free the host of a former member, while its cluster exists or after it was destroyed."""
     from etcdpilot.workflows import destroy as workflow
 
     try:
-        chosen = select_cluster(file, state, needs_hosts=False)
+        chosen = call.select_cluster(needs_hosts=False)
     except NoClusterFile:
         chosen = None
     cluster = name or (chosen.wanted.name if chosen is not None else "")
@@ -142,9 +118,6 @@ def free_host(
             f"The name of the cluster that {host} belonged to is missing.",
             remedy=f"Add it:\n    etcdpilot destroy NAME --host {host}",
         )
-    exists = chosen is not None and StateFolder(chosen.state).identity() is not None
-    if chosen is not None and exists and chosen.wanted.name == cluster:
-        refuse_member(chosen.wanted, host)
 
     def ask(context: ClusterContext, plan: Plan) -> None:
         question = f"This removes etcd of the cluster {cluster} from {host}. Its data is renamed. No other host is changed."
@@ -155,20 +128,10 @@ def free_host(
         )
         confirm_name(context, meant, question=question, refused=refused, host=host)
 
-    terminal = Terminal(ask, output, f"Nothing of {cluster} is installed on {host}.")
-    path = chosen.file if chosen is not None else None
-    freed = asyncio.run(workflow.free_host(path, cluster, host, terminal))
-    if freed is not None and output is Format.TEXT:
+    terminal = Terminal(ask, call.format, f"Nothing of {cluster} is installed on {host}.")
+    freed = asyncio.run(workflow.free_host(chosen, cluster, host, terminal))
+    if freed is not None and call.prints_text:
         say("\n".join([f"{host} is free.", *kept_data(freed)]))
-
-
-def refuse_member(wanted: ClusterSpec, host: str) -> None:
-    for member in wanted.members:
-        if member.host == host:
-            raise Refused(
-                f"{host} is the host of {member.name}, which belongs to {wanted.name}.",
-                remedy=f"Remove the member, which also frees its host:\n    etcdpilot member remove {member.name}",
-            )
 
 
 def confirm(context: ClusterContext, meant: str | None) -> None:

@@ -11,12 +11,13 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Terminal, confirm_name
-from etcdpilot.console.selecting import (
-    LOCAL_FOLDER,
-    select_cluster,
-    with_file,
-    with_output,
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
 )
+from etcdpilot.console.selecting import LOCAL_FOLDER, select_cluster
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused
 
@@ -27,8 +28,7 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.argument("name", required=False)
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @click.option(
     "--yes",
     is_flag=True,
@@ -41,14 +41,14 @@ if TYPE_CHECKING:
     metavar="NAME",
     help="Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local.",
 )
-def down(
-    name: str | None, file: str | None, state: str | None, output: str, yes: bool, meant: str | None
-) -> None:
+def down(call: Invocation, name: str | None, meant: str | None) -> None:
     """Stop every member. The data is kept. `up` starts the members again."""
     from etcdpilot.workflows import operations
     from etcdpilot.workflows.execute import Change, Goal, execute
 
-    chosen = select_cluster(str(LOCAL_FOLDER / name / "cluster.yaml") if name else file, state)
+    chosen = select_cluster(
+        str(LOCAL_FOLDER / name / "cluster.yaml") if name else call.file, call.state
+    )
 
     def question(context: ClusterContext, plan: Plan) -> None:
         if context.wanted.abilities.is_confirmed_by_name:
@@ -58,9 +58,9 @@ def down(
     nothing = f"No member of {chosen.wanted.name} runs on a host that can be reached."
     if not chosen.wanted.abilities.has_separate_machines:
         nothing = f"{chosen.wanted.name} is not running."
-    quiet = Terminal(question, format_for(output, events=False), nothing=nothing)
+    quiet = Terminal(question, format_for(call), nothing=nothing)
     outcome = asyncio.run(execute(chosen.file, chosen.state, change, quiet))
-    if output == "json":
+    if call.wants_json:
         click.echo(json.dumps({"cluster": chosen.wanted.name, "stopped": bool(outcome.steps)}))
     elif outcome.steps:
         by_up = chosen.wanted.abilities.is_created_by_up

@@ -4,34 +4,28 @@ from __future__ import annotations
 
 import shlex
 import shutil
-from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.ctl import access, external_environment, reached_through_ssh, root_login
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, with_endpoints
-from etcdpilot.console.selecting import SelectedCluster, with_file
+from etcdpilot.console.endpoints import ExternalCluster, external_environment
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.suggestions import completed, say
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.users import ROOT
-from etcdpilot.releases.etcdctl import (
-    environment_for,
-    find_etcdctl,
-)
-from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import PASSWORDS
-from etcdpilot.state.users import password_of
-
-if TYPE_CHECKING:
-    from etcdpilot.model.consumers import Program
-    from etcdpilot.rendering.consumers import ClientAccess
+from etcdpilot.releases.etcdctl import environment_for, find_etcdctl
+from etcdpilot.workflows.client_settings import find_certificate, root_password_file, with_login
+from etcdpilot.workflows.etcdctl import access, reached_through_ssh
+from etcdpilot.workflows.selected import SelectedCluster
 
 
 @click.command()
-@with_file
-@with_endpoints
+@shared(FILE, ENDPOINTS)
 @click.option(
     "--for",
     "consumer",
@@ -45,15 +39,9 @@ if TYPE_CHECKING:
     metavar="1.29",
     help="Warn if etcd is too old for this version of Kubernetes.",
 )
-def env(
-    file: str | None,
-    state: str | None,
-    external: ExternalCluster,
-    consumer: str | None,
-    kubernetes: str | None,
-) -> None:
+def env(call: Invocation, consumer: str | None, kubernetes: str | None) -> None:
     """Print the environment variables for etcdctl: eval "$(etcdpilot env)" """
-    chosen = choose_cluster(file, state, external)
+    chosen = call.choose_cluster()
     if isinstance(chosen, ExternalCluster):
         print_external(chosen, consumer)
         return
@@ -78,8 +66,7 @@ def env(
             )  # this etcdctl has only one API and warns about the variable
         else:
             click.echo(f"export {name}={shlex.quote(value)}")
-    if root_login(chosen, ()):
-        path = chosen.state.absolute() / PASSWORDS[ROOT].name
+    if path := root_password_file(chosen):
         click.echo(f'export ETCDCTL_USER={ROOT} ETCDCTL_PASSWORD="$(cat {shlex.quote(str(path))})"')
     tool = find_etcdctl_or_none(chosen)
     if tool is not None and shutil.which("etcdctl") is None:
@@ -117,44 +104,6 @@ def print_parameters(chosen: SelectedCluster, consumer: str) -> None:
         click.echo(line)
     for line in (*needed, *consumers.first_steps(program)):
         click.echo(f"# {completed(line)}")
-
-
-def with_login(chosen: SelectedCluster, program: Program, access: ClientAccess) -> ClientAccess:
-    """With user and password, if the program needs them. They exist after the next `apply`."""
-    auth = chosen.wanted.auth
-    names = [each.etcd_user for each in chosen.wanted.consumers if each.program is program]
-    user = auth.user(names[0] if names else program.value) if auth else None
-    if user is None or not program.uses_http:
-        return access
-    password = password_of(StateFolder(chosen.state.absolute()), user)
-    return access if password is None else replace(access, user=user.name, password=password)
-
-
-def find_certificate(
-    chosen: SelectedCluster, program: Program
-) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The paths of CA, certificate and key of a program, and what must be done to have them."""
-    from etcdpilot.model.consumers import DEFAULTS
-    from etcdpilot.rendering.consumer_files import default_paths
-    from etcdpilot.state.clients import issued_clients
-
-    name = program.value
-    for consumer in chosen.wanted.consumers:
-        if consumer.program is program:
-            return default_paths(consumer), (
-                f"`etcdpilot apply` writes these files on the hosts of {name}.",
-            )
-    for client in reversed(issued_clients(StateFolder(chosen.state.absolute()))):
-        if client.name == name:
-            place = f"{client.directory}/{name}"
-            return (f"{client.directory}/ca.crt", f"{place}.crt", f"{place}.key"), ()
-    directory = DEFAULTS[program].certificates
-    without_user = " --without-user" if program.uses_http else ""
-    needed = (
-        f"Create these files, and copy them to {directory} on the hosts of {name}:",
-        f"    etcdpilot pki client {name}{without_user} --out {name}",
-    )
-    return (f"{directory}/ca.crt", f"{directory}/{name}.crt", f"{directory}/{name}.key"), needed
 
 
 def warn_if_too_old(chosen: SelectedCluster, kubernetes: str) -> None:

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import json
+from dataclasses import asdict
 
 import click
 
-from etcdpilot.console.selecting import select_cluster, with_file, with_output
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 
 
 @click.command()
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @click.option(
     "--last",
     type=click.IntRange(1),
@@ -19,16 +24,14 @@ from etcdpilot.console.selecting import select_cluster, with_file, with_output
     show_default=True,
     help="Number of entries to show.",
 )
-def journal(file: str | None, state: str | None, output: str, last: int) -> None:
+def journal(call: Invocation, last: int) -> None:
     """Show what was done to the cluster, when, and by whom. Times are in UTC."""
-    from dataclasses import asdict
+    from etcdpilot.console.journal import journal_line
+    from etcdpilot.workflows.history import history_of
 
-    from etcdpilot.console.journal import journal_lines
-    from etcdpilot.state.directory import StateFolder
-    from etcdpilot.state.journal import entries
-
-    found = list(entries(StateFolder(select_cluster(file, state, needs_hosts=False).state)))
-    if output == "json":
-        click.echo(json.dumps([asdict(entry) for entry in found[-last:]], indent=2))
+    history = history_of(call.select_cluster(needs_hosts=False).state)
+    if call.wants_json:
+        click.echo(json.dumps([asdict(entry) for entry in history.entries[-last:]], indent=2))
     else:
-        click.echo("\n".join(journal_lines(found)[-last:]) or "Nothing was done yet.")
+        lines = (journal_line(*step) for step in history.steps[-last:])
+        click.echo("\n".join(lines) or "Nothing was done yet.")

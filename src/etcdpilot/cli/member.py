@@ -4,64 +4,43 @@ out."""
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import json
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.status import look_at_status
-from etcdpilot.console import documents, external_members
+from etcdpilot.console import documents
+from etcdpilot.console import external_members as texts
 from etcdpilot.console.advice import say
-from etcdpilot.console.changes import carry_out, confirm_removals
+from etcdpilot.console.changes import change_cluster, confirm_removals
 from etcdpilot.console.completion import complete_members
-from etcdpilot.console.dialog import Terminal, confirm_steps, format_of
-from etcdpilot.console.endpoints import (
-    ExternalCluster,
-    carry_out_on,
-    choose_cluster,
-    with_endpoints,
-)
+from etcdpilot.console.dialog import Terminal, confirm_steps
+from etcdpilot.console.endpoints import ExternalCluster, execute_on
 from etcdpilot.console.groups import RenamedOption, Verbs
-from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, DIFF, EVENTS, YES, waived
-from etcdpilot.console.selecting import SelectedCluster, require_records, with_file, with_output
+from etcdpilot.console.invocation import (
+    CHANGES,
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.looking import look_at_status
+from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, waived
 from etcdpilot.console.text import columns
-from etcdpilot.files.reading import read_text
-from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, Discovery, Dns, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.selected import SelectedCluster, require_records
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans import Plan
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.model.status import Status
+    from etcdpilot.workflows.execute import Change
 
-DEFAULT_PEER_PORT = 2380
 UNKNOWN = "The members of this cluster are not known here."
-
-
-def name_of(name: str, chosen: SelectedCluster) -> str:
-    """The name of the member if `name` is its ID, as etcdctl prints it. Otherwise `name` itself."""
-    from etcdpilot.state.directory import StateFolder
-
-    identity = StateFolder(chosen.state).identity()
-    if name in chosen.wanted.names or identity is None:
-        return name
-    return identity.name_of(name)
-
-
-def host_and_port(place: str) -> tuple[str, int | None]:
-    """Split HOST, which is a name, an address or a peer URL. Only URLs have a port."""
-    if "://" not in place:
-        return place, None
-    try:
-        url = MemberUrl.parse(place)
-    except ValueError as error:
-        raise SpecError(f"{place} is not a peer URL.", why=f"{error}.") from error
-    return url.host, url.port
-
-
-def peer_ports(member: MemberSpec) -> set[int]:
-    return {MemberUrl.parse(url).port for url in member.advertise_peer_urls}
 
 
 @click.group(cls=Verbs)
@@ -70,13 +49,11 @@ def member() -> None:
 
 
 @member.command("list")
-@with_file
-@with_output
-@with_endpoints
-def list_(file: str | None, state: str | None, output: str, external: ExternalCluster) -> None:
+@shared(FILE, OUTPUT, ENDPOINTS)
+def list_(call: Invocation) -> None:
     """List the members with their IDs and URLs, and show which one leads."""
-    status = asyncio.run(look_at_status(choose_cluster(file, state, external), external))
-    if output == "json":
+    status = asyncio.run(look_at_status(call.choose_cluster(), call.external))
+    if call.wants_json:
         click.echo(json.dumps(documents.status_document(status)["members"], indent=2))
         return
     rows = [
@@ -95,11 +72,7 @@ def list_(file: str | None, state: str | None, output: str, external: ExternalCl
 @member.command()
 @click.argument("name")
 @click.argument("host", required=False)
-@with_file
-@with_endpoints
-@YES
-@EVENTS
-@DIFF
+@shared(FILE, ENDPOINTS, CHANGES)
 @click.option(
     "--client-port", type=click.IntRange(1, 65535), default=None, help="Port for clients."
 )
@@ -123,13 +96,9 @@ def list_(file: str | None, state: str | None, output: str, external: ExternalCl
     help="If the members find each other through DNS: how long to wait for the new records.",
 )
 def add(
+    call: Invocation,
     name: str,
     host: str | None,
-    file: str | None,
-    state: str | None,
-    external: ExternalCluster,
-    yes: bool,
-    events: bool,
     client_port: int | None,
     peer_port: int | None,
     extra_names: tuple[str, ...],
@@ -144,74 +113,52 @@ def add(
     """
     from etcdpilot.workflows import members
 
-    chosen = choose_cluster(file, state, external)
-    if isinstance(chosen, ExternalCluster):
-        if client_port or peer_port or extra_names:
-            raise SpecError(
-                "--client-port, --peer-port and --extra-name need hosts that etcdpilot manages.",
-                remedy="To choose a port, write HOST as a peer URL, such as https://10.0.1.13:2380.",
+    chosen = call.choose_cluster()
+    if isinstance(chosen, SelectedCluster):
+        name, host, port = members.newcomer(chosen.wanted, name, host)
+        peer_port = peer_port or port
+        if isinstance(chosen.wanted.bootstrap, Discovery):
+            click.echo(
+                f"{name} gets the list of members from the cluster; the discovery token is not used.",
+                err=True,
             )
-        external_members.add(chosen, name, host, yes=yes, events=events)
-        return
-    is_new = host is None and name not in chosen.wanted.names
-    if is_new and chosen.wanted.abilities.needs_host and is_address_or_domain(name):
-        host, name = name, name_on(name, chosen.wanted)
-    if host is not None:
-        host, port = host_and_port(host)
-        if port != DEFAULT_PEER_PORT:
-            peer_port = peer_port or port
-    if isinstance(chosen.wanted.bootstrap, Discovery):
-        click.echo(
-            f"{name} gets the list of members from the cluster; the discovery token is not used.",
-            err=True,
-        )
-    if isinstance(chosen.wanted.bootstrap, Dns):
-        from etcdpilot.cli.dns import print_new_records
-        from etcdpilot.state.directory import StateFolder
-        from etcdpilot.workflows.execute import CurrentFile
-
-        current = CurrentFile(
-            chosen.file, read_text(chosen.file), chosen.wanted, StateFolder(chosen.state)
-        )
-        print_new_records(
-            chosen,
-            members.with_member(current, name, host, client_port, peer_port),
-            name,
-            wait_for_dns,
+        if isinstance(chosen.wanted.bootstrap, Dns):
+            grown = members.cluster_with(chosen, name, host, client_port, peer_port)
+            ask_for_dns_records(chosen, grown, name, wait_for_dns)
+    elif client_port or peer_port or extra_names:
+        raise SpecError(
+            "--client-port, --peer-port and --extra-name need hosts that etcdpilot manages.",
+            remedy="To choose a port, write HOST as a peer URL, such as https://10.0.1.13:2380.",
         )
     change = members.add(name, host, client_port, peer_port, extra_names)
-    carry_out(chosen, change, confirm_removals((), yes=yes), format_of("", events=events))
+    change_members(call, chosen, change, partial(texts.added_text, name))
 
 
-def is_address_or_domain(text: str) -> bool:
-    return "." in text or ":" in text
+def ask_for_dns_records(
+    chosen: SelectedCluster, grown: ClusterSpec, name: str, seconds: float
+) -> None:
+    """Print the DNS records that a new member needs, and wait up to `seconds` for them.
 
+    The member can join without its SRV record, because it gets the member list from the cluster.
+    But names in its URLs must resolve, and clients that find the cluster through DNS need the
+    record.
+    """
+    from etcdpilot.rendering import dns_records
+    from etcdpilot.workflows.dns import domain_of, wait_for
 
-def name_on(place: str, wanted: ClusterSpec) -> str:
-    """The name of the member on this host, which an interrupted run may have added; else the next
-    free one."""
-    from etcdpilot.workflows.migrating import next_name
-
-    host, _ = host_and_port(place)
-    there = (member.name for member in wanted.members if member.host == host)
-    return next(there, None) or next_name(wanted.names)
+    domain = domain_of(grown, None)
+    alone = dataclasses.replace(grown, members=(grown.member(name),))
+    records = dns_records.records(alone, domain.domain, domain.name)
+    click.echo(f"Create these DNS records for {name}:", err=True)
+    click.echo(dns_records.bind_zone(records, domain.domain), nl=False, err=True)
+    if seconds > 0:
+        asyncio.run(wait_for(chosen, grown, name, seconds))
 
 
 @member.command()
 @click.argument("name", shell_complete=complete_members)
-@with_file
-@with_endpoints
-@YES
-@EVENTS
-@DIFF
-def remove(
-    name: str,
-    file: str | None,
-    state: str | None,
-    external: ExternalCluster,
-    yes: bool,
-    events: bool,
-) -> None:
+@shared(FILE, ENDPOINTS, CHANGES)
+def remove(call: Invocation, name: str) -> None:
     """Remove a member from the cluster and the cluster file. Its data directory is renamed, not
     deleted.
 
@@ -219,46 +166,23 @@ def remove(
     """
     from etcdpilot.workflows import members
 
-    chosen = choose_cluster(file, state, external)
-    if isinstance(chosen, ExternalCluster):
-        external_members.remove(chosen, name, yes=yes, events=events)
-        return
-    require_records(chosen, UNKNOWN)
-    name = name_of(name, chosen)
-    old = next((each for each in chosen.wanted.members if each.name == name), None)
-    question = confirm_removals((name,), yes=yes)
-    carry_out(chosen, members.remove(name), question, format_of("", events=events))
-    if old is not None and old.extra_names and not events:
-        say(
-            Remedy(
-                "Its certificates had extra names. To add it again with them:",
-                Command("member add {} {}", name, old.host).option(
-                    "--extra-name", *old.extra_names
-                ),
-            )
-        )
+    chosen, name = choose_member(call, name)
+    before = chosen.wanted.members if isinstance(chosen, SelectedCluster) else ()
+    change_members(call, chosen, members.remove(name), partial(texts.removed_text, name), (name,))
+    old = next((each for each in before if each.name == name), None)
+    if old is not None and old.extra_names and call.prints_text:
+        again = Command("member add {} {}", name, old.host).option("--extra-name", *old.extra_names)
+        say(Remedy("Its certificates had extra names. To add it again with them:", again))
 
 
 @member.command()
 @click.argument("name", shell_complete=complete_members)
 @click.argument("place", metavar="[HOST]", required=False)
 @click.option("--host", default=None, help="The same as HOST.")
-@with_file
-@with_endpoints
-@YES
-@EVENTS
-@DIFF
+@shared(FILE, ENDPOINTS, CHANGES)
 @ALLOW_REDUCED_REDUNDANCY
 def replace(
-    name: str,
-    place: str | None,
-    host: str | None,
-    file: str | None,
-    state: str | None,
-    external: ExternalCluster,
-    yes: bool,
-    events: bool,
-    reduced_redundancy: bool,
+    call: Invocation, name: str, place: str | None, host: str | None, reduced_redundancy: bool
 ) -> None:
     """Replace a member by an empty one of the same name, because its machine or data is lost, or to
     move it to HOST.
@@ -268,37 +192,17 @@ def replace(
     """
     from etcdpilot.workflows import members
 
-    host = host or place
-    chosen = choose_cluster(file, state, external)
-    if isinstance(chosen, ExternalCluster):
-        external_members.substitute(chosen, name, host, yes=yes, events=events)
-        return
-    require_records(chosen, UNKNOWN)
-    change = members.replace(
-        name_of(name, chosen), host, waived(reduced_redundancy=reduced_redundancy)
-    )
-    carry_out(chosen, change, confirm_removals((), yes=yes), format_of("", events=events))
+    chosen, name = choose_member(call, name)
+    change = members.replace(name, host or place, waived(reduced_redundancy=reduced_redundancy))
+    change_members(call, chosen, change, partial(texts.replaced_text, name))
 
 
 @member.command()
 @click.argument("name", shell_complete=complete_members)
 @click.argument("address", metavar="HOST", required=False)
 @click.option("--host", default=None, help="The same as HOST.")
-@with_file
-@with_endpoints
-@YES
-@EVENTS
-@DIFF
-def update(
-    name: str,
-    address: str | None,
-    host: str | None,
-    file: str | None,
-    state: str | None,
-    external: ExternalCluster,
-    yes: bool,
-    events: bool,
-) -> None:
+@shared(FILE, ENDPOINTS, CHANGES)
+def update(call: Invocation, name: str, address: str | None, host: str | None) -> None:
     """Give a running member another address. The member list is updated first, then the member is
     restarted with the new address.
 
@@ -306,78 +210,60 @@ def update(
     """
     from etcdpilot.workflows import members
 
-    chosen, wanted = choose_cluster(file, state, external), host or address
-    if wanted is None:
+    chosen, name = choose_member(call, name)
+    place = host or address
+    if place is None:
         raise SpecError(
             "The new address is missing.",
             remedy=Remedy("Add it:", Command("member update {} HOST", name)),
         )
-    if isinstance(chosen, ExternalCluster):
-        external_members.update(chosen, name, wanted, yes=yes, events=events)
-        return
-    require_records(chosen, UNKNOWN)
-    name = name_of(name, chosen)
-    new_host, port = host_and_port(wanted)
-    if (
-        port is not None
-        and name in chosen.wanted.names
-        and port not in peer_ports(chosen.wanted.member(name))
-    ):
-        raise SpecError(
-            f"`member update` only changes the host of a member, but {wanted} has another port too.",
-            remedy=Remedy(
-                f"Write `peer-port: {port}` for {name} in {chosen.file}, and run:", Command("apply")
-            ),
-        )
-    question = confirm_removals((), yes=yes)
-    carry_out(chosen, members.move(name, new_host), question, format_of("", events=events))
+    change_members(call, chosen, members.move(name, place), partial(texts.moved_text, name))
 
 
 @member.command()
-@with_file
-@with_endpoints
-@YES
-@EVENTS
-@DIFF
-def promote(
-    file: str | None, state: str | None, external: ExternalCluster, yes: bool, events: bool
-) -> None:
+@shared(FILE, ENDPOINTS, CHANGES)
+def promote(call: Invocation) -> None:
     """Finish an interrupted `member add`: promote the learners once they have caught up."""
-    from etcdpilot.workflows.execute import Change
+    from etcdpilot.workflows import members
 
-    chosen = choose_cluster(file, state, external)
-    if isinstance(chosen, ExternalCluster):
-        external_members.promote(chosen, yes=yes, events=events)
-        return
-    question = confirm_removals((), yes=yes)
-    carry_out(
-        chosen,
-        Change("member promote"),
-        question,
-        format_of("", events=events),
-    )
+    change_members(call, call.choose_cluster(), members.promote(), texts.promoted_text)
 
 
 @member.command("move-leader")
 @click.argument("name", required=False, shell_complete=complete_members)
-@with_file
-@with_endpoints
-def move_leader(
-    name: str | None, file: str | None, state: str | None, external: ExternalCluster
-) -> None:
+@shared(FILE, ENDPOINTS)
+def move_leader(call: Invocation, name: str | None) -> None:
     """Hand the leadership to NAME. Without NAME, any other voter gets it. Does not edit the cluster
     file."""
-    from etcdpilot.workflows import operations
-    from etcdpilot.workflows.execute import Change, Goal
+    from etcdpilot.workflows import rolling
 
-    async def plan(context: ClusterContext) -> Plan:
-        if name is not None and name not in context.wanted.names:
-            raise SpecError(
-                f"There is no member {name}.",
-                remedy=Remedy("To see the members:", Command("member list")),
-            )
-        return await operations.move_leader(context, name)
-
-    change = Change("member move-leader", plan=plan, goal=Goal.KEEP_HEALTHY)
     terminal = Terminal(confirm_steps(yes=True), nothing=f"{name} is the leader already.")
-    asyncio.run(carry_out_on(choose_cluster(file, state, external), change, terminal))
+    asyncio.run(execute_on(call.choose_cluster(), rolling.move_leader(name), terminal))
+
+
+def choose_member(call: Invocation, name: str) -> tuple[SelectedCluster | ExternalCluster, str]:
+    """The cluster, and the name of the member, which the user may have given by its ID."""
+    from etcdpilot.workflows.members import name_of
+
+    chosen = call.choose_cluster()
+    if isinstance(chosen, ExternalCluster):
+        return chosen, name  # only its members know their IDs
+    require_records(chosen, UNKNOWN)
+    return chosen, name_of(name, chosen)
+
+
+def change_members(
+    call: Invocation,
+    chosen: SelectedCluster | ExternalCluster,
+    change: Change,
+    left_to_do: Callable[[Status, int], str],
+    removes: tuple[str, ...] = (),
+) -> None:
+    """`left_to_do`: on hosts that somebody else manages, by the status and the number of steps."""
+    if isinstance(chosen, SelectedCluster):
+        change_cluster(call, chosen, change, confirm_removals(removes, yes=call.yes))
+        return
+    terminal = Terminal(confirm_steps(yes=call.yes), call.format, skip_empty=True)
+    outcome = asyncio.run(execute_on(chosen, change, terminal))
+    if call.prints_text and outcome.status and (text := left_to_do(outcome.status, outcome.steps)):
+        click.echo(text)

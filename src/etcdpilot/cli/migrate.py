@@ -9,14 +9,20 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.changes import carry_out
-from etcdpilot.console.dialog import confirm, confirm_steps, format_of, wait_for_answer
-from etcdpilot.console.options import DIFF, EVENTS, YES
-from etcdpilot.console.selecting import NoClusterFile, SelectedCluster, select_cluster, with_file
+from etcdpilot.console.changes import change_cluster as carry_out
+from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
+from etcdpilot.console.invocation import (
+    CHANGES,
+    FILE,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting import NoClusterFile, select_cluster
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import USUAL_NAME
 from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.adopting import AdoptionOptions
@@ -65,21 +71,15 @@ KUBEADM = (
     metavar="FILE",
     help="With --from: key of the cluster's certificate authority, if it is on this machine.",
 )
-@with_file
-@YES
-@EVENTS
-@DIFF
+@shared(FILE, CHANGES)
 def migrate(
+    call: Invocation,
     to: tuple[str, ...],
     source: tuple[str, ...],
     name: str,
     identity: str,
     accept_new_host_keys: bool,
     ca_key: str,
-    file: str | None,
-    state: str | None,
-    yes: bool,
-    events: bool,
 ) -> None:
     """Move a running cluster to other hosts: etcdpilot migrate --to 10.0.2.10 --to 10.0.2.11 --to
     10.0.2.12
@@ -93,10 +93,10 @@ def migrate(
     from etcdpilot.workflows.adopting import AdoptionOptions
 
     asked = AdoptionOptions(source, name, identity, accept_new_host_keys, ca_key, to_leave=True)
-    chosen = selected(file, state, asked)
+    chosen = selected(call.file, call.state, asked)
     leaves_kubeadm = migrating.leaves_kubeadm(chosen.wanted, chosen.state, to)
-    change = migrating.migration(to, None if yes else wait_for_clients)
-    carry_out(chosen, change, confirm_steps(yes=yes), format_of("", events=events))
+    change = migrating.migration(to, None if call.yes else wait_for_clients)
+    carry_out(call, chosen, change, confirm_steps(yes=call.yes))
     if leaves_kubeadm:
         say(KUBEADM, err=True)
 

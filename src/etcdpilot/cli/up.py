@@ -14,17 +14,21 @@ from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.console import documents, plans, status, suggestions
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
-from etcdpilot.console.dialog import Format, Terminal, ignoring_closed_output
-from etcdpilot.console.options import EVENTS
+from etcdpilot.console.dialog import Terminal, ignoring_closed_output
+from etcdpilot.console.invocation import (
+    EVENTS,
+    FILE,
+    OUTPUT,
+    Format,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.selecting import (
     LOCAL_FOLDER,
-    SelectedCluster,
     find_default,
     read,
     select_cluster,
     select_file,
-    with_file,
-    with_output,
 )
 from etcdpilot.files.reading import folder_of
 from etcdpilot.hosts.local import refuse_sudo
@@ -34,6 +38,7 @@ from etcdpilot.model.cluster import Directory
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.releases.local_binaries import named
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans import Plan
@@ -63,7 +68,7 @@ class UpOptions:
 
 @click.command()
 @click.argument("name", required=False)
-@with_file
+@shared(FILE)
 @click.option(
     "--members", type=click.IntRange(1, 7), default=None, help="Number of members.  [default: 3]"
 )
@@ -97,12 +102,10 @@ class UpOptions:
 @click.option(
     "--no-tls", is_flag=True, help="Use http without certificates. For trying things out only."
 )
-@EVENTS
-@with_output
+@shared(EVENTS, OUTPUT)
 def up(
+    call: Invocation,
     name: str | None,
-    file: str | None,
-    state: str | None,
     members: int | None,
     etcd: str | None,
     directory: str | None,
@@ -110,8 +113,6 @@ def up(
     address: str | None,
     timers: str | None,
     no_tls: bool,
-    events: bool,
-    output: str,
 ) -> None:
     """Build a cluster on this machine, or start the stopped members of an existing one.
 
@@ -121,13 +122,13 @@ def up(
     """
     requested = UpOptions(members, etcd, port, address, timers, no_tls)
     etcd_text = ""
-    if (own := given_file(name, file, directory)) is not None:
-        chosen = select_cluster(str(own), state)
+    if (own := given_file(name, call.file, directory)) is not None:
+        chosen = select_cluster(str(own), call.state)
     else:
         chosen, etcd_text = local_cluster(name, directory, requested)
     if not etcd_text:
         require_same_settings(chosen, requested)
-    bring_up(chosen, etcd_text, format_for(output, events=events), output=output)
+    bring_up(chosen, etcd_text, format_for(call))
 
 
 def given_file(name: str | None, file: str | None, directory: str | None) -> Path | None:
@@ -196,7 +197,7 @@ def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None
         )
 
 
-def bring_up(chosen: SelectedCluster, etcd_text: str, shown: Format, *, output: str) -> None:
+def bring_up(chosen: SelectedCluster, etcd_text: str, shown: Format) -> None:
     from etcdpilot.workflows import operations
     from etcdpilot.workflows.execute import Change, execute
 
@@ -208,7 +209,7 @@ def bring_up(chosen: SelectedCluster, etcd_text: str, shown: Format, *, output: 
         execute(chosen.file, chosen.state, Change("up", plan=operations.start), terminal)
     )
     assert outcome.status is not None
-    if output == "json" and shown is Format.NOTHING:
+    if shown is Format.NOTHING:
         click.echo(documents.dump(documents.status_document(outcome.status)))
     elif shown is Format.TEXT:
         click.echo(status.status_text(outcome.status))

@@ -7,13 +7,17 @@ import json
 import click
 
 from etcdpilot import __version__
-from etcdpilot.console.selecting import with_output
+from etcdpilot.console.invocation import (
+    OUTPUT,
+    Invocation,
+    shared,
+)
 
 
 @click.command()
-@with_output
-def version(output: str) -> None:
+@shared(OUTPUT)
+def version(call: Invocation) -> None:
     """Print the version."""
     click.echo(
-        json.dumps({"version": __version__}) if output == "json" else f"etcdpilot {__version__}"
+        json.dumps({"version": __version__}) if call.wants_json else f"etcdpilot {__version__}"
     )

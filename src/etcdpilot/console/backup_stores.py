@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.selecting import Callback, SelectedCluster, select_cluster
+from etcdpilot.console.selecting import Callback, select_cluster
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore

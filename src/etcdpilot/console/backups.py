@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.console.documents import line, plain
+from etcdpilot.console.documents import fields_of, line, plain
 from etcdpilot.console.text import clean, columns, mark, plural, printable, size, terminal_width
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange, PrefixSize
@@ -53,11 +53,7 @@ def saved_text(saved: Saved) -> str:
 
 def saved_document(saved: Saved) -> dict[str, Any]:
     return {
-        "where": saved.where,
-        "fresh": saved.fresh,
-        "keys_compared": saved.keys_compared.value,
-        "notes": list(saved.notes),
-        "warnings": list(saved.warnings),
+        **fields_of(saved, "where", "fresh", "keys_compared", "notes", "warnings"),
         "manifest": saved.manifest.to_json(),
     }
 
@@ -161,9 +157,7 @@ def verdict_document(name: str, verdict: Verdict) -> dict[str, Any]:
         "sound": verdict.sound,
         "intact": verdict.intact,
         "faults": [{"kind": fault.kind.value, "what": fault.what} for fault in verdict.faults],
-        "notes": list(verdict.notes),
-        "size": verdict.size,
-        "sha256": verdict.sha256,
+        **fields_of(verdict, "notes", "size", "sha256"),
         "revision": snapshot and snapshot.current_revision,
         "hash": snapshot and snapshot.hash,
         "records": snapshot and snapshot.records,
@@ -238,10 +232,7 @@ def _size_cells(each: PrefixSize) -> tuple[str, ...]:
 def _size_document(each: PrefixSize) -> dict[str, Any]:
     return {
         **_bytes_fields("prefix", each.prefix),
-        "keys": each.keys,
-        "live_bytes": each.live_bytes,
-        "records": each.records,
-        "record_bytes": each.record_bytes,
+        **fields_of(each, "keys", "live_bytes", "records", "record_bytes"),
     }
 
 
@@ -255,10 +246,7 @@ def _key_line(pair: KeyValue, wanted: Wanted) -> str:
 def _key_document(pair: KeyValue, wanted: Wanted) -> dict[str, Any]:
     return {
         **_bytes_fields("key", pair.key),
-        "mod_revision": pair.mod_revision,
-        "create_revision": pair.create_revision,
-        "version": pair.version,
-        "lease": pair.lease,
+        **fields_of(pair, "mod_revision", "create_revision", "version", "lease"),
         "size": len(pair.value),
         **(_bytes_fields("value", pair.value) if wanted.values else {}),
     }

@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.advice import selection, shown
+from etcdpilot.console.documents import fields_of
 from etcdpilot.console.text import clean, columns, mark, marked, more_about
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.certificate_rows import CertificateReport, CertificateRow
@@ -122,10 +123,7 @@ def report_document(report: CertificateReport, cluster: Selection | None = None)
 def row_document(row: CertificateRow, now: datetime, cluster: Selection) -> dict[str, Any]:
     facts = row.facts
     return {
-        "place": row.place,
-        "path": row.path,
-        "purpose": row.purpose,
-        "used_by": row.used_by,
+        **fields_of(row, "place", "path", "purpose", "used_by"),
         "subject": name_text(facts.subject) if facts else None,
         "issuer": name_text(facts.issuer) if facts else None,
         "hosts": list(facts.hosts) if facts else None,
@@ -133,15 +131,10 @@ def row_document(row: CertificateRow, now: datetime, cluster: Selection) -> dict
         "not_after": row.not_after.isoformat() if row.not_after else None,
         "days_left": (row.not_after - now).days if row.not_after else None,
         "fingerprint": facts.fingerprint if facts else None,
-        "key_matches": row.key_matches,
-        "trusted": row.trusted,
-        "shown": row.shown,
+        **fields_of(row, "key_matches", "trusted", "shown"),
         "findings": [
             {
-                "rule": each.rule,
-                "severity": each.severity.value,
-                "what": each.what,
-                "why": each.why,
+                **fields_of(each, "rule", "severity", "what", "why"),
                 **remedy_fields(each.remedy, cluster),
             }
             for each in row.findings

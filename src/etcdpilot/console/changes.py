@@ -9,34 +9,29 @@ import click
 
 from etcdpilot.console import plans, status
 from etcdpilot.console.advice import say
-from etcdpilot.console.dialog import (
+from etcdpilot.console.dialog import Question, Terminal, confirm_steps, require_named_removals
+from etcdpilot.console.endpoints import ExternalCluster, execute_on
+from etcdpilot.console.invocation import (
     Format,
-    Question,
-    Terminal,
-    confirm_steps,
-    format_of,
-    require_named_removals,
-)
-from etcdpilot.console.endpoints import ExternalCluster
-from etcdpilot.console.selecting import (
-    SelectedCluster,
+    Invocation,
 )
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import SaveSnapshot
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.execute import Change, Edit, Outcome, Planner
+    from etcdpilot.workflows.execute import Change, Outcome
     from etcdpilot.workflows.opening import ClusterContext
 
 
-def carry_out(
-    chosen: SelectedCluster, change: Change, question: Question, output: Format
+def change_cluster(
+    call: Invocation, chosen: SelectedCluster, change: Change, question: Question
 ) -> Outcome:
     """Carry out a change after which the cluster matches its file, and print its new state."""
     from etcdpilot.workflows.execute import execute, require_complete
 
     def show(outcome: Outcome) -> None:
-        if output is not Format.TEXT or not outcome.steps:
+        if not call.prints_text or not outcome.steps:
             return
         if outcome.status is not None:
             click.echo(status.summary(outcome.status))
@@ -47,31 +42,10 @@ def carry_out(
         elif not outcome.wanted.consumers and outcome.first.new_client_urls:
             say(plans.CLIENTS_NEED_URLS)
 
-    terminal = Terminal(question, output)
+    terminal = Terminal(question, call.format)
     outcome = asyncio.run(execute(chosen.file, chosen.state, change, terminal, show))
     require_complete(outcome)
     return outcome
-
-
-def carry_out_anywhere(
-    chosen: SelectedCluster | ExternalCluster,
-    change: Change,
-    *,
-    yes: bool,
-    events: bool,
-    nothing: str = "",
-) -> None:
-    """Carry out a change that external clusters know too, and show the cluster's health."""
-    from etcdpilot.console.endpoints import carry_out_on
-
-    output = format_of("", events=events)
-    terminal = Terminal(confirm_steps(yes=yes), output, nothing or "Nothing to do.")
-    outcome = asyncio.run(carry_out_on(chosen, change, terminal))
-    if output is Format.TEXT and outcome.status is not None:
-        click.echo(status.summary(outcome.status))
-        newest = outcome.status.backups.newest if outcome.status.backups else None
-        if newest and any(isinstance(each.step, SaveSnapshot) for each in outcome.last.steps):
-            click.echo(f"  backup: {newest.where.removeprefix('file://')}")
 
 
 def confirm_removals(named: tuple[str, ...], *, yes: bool) -> Question:
@@ -86,24 +60,21 @@ def confirm_removals(named: tuple[str, ...], *, yes: bool) -> Question:
 
 
 def maintain(
+    call: Invocation,
     chosen: SelectedCluster | ExternalCluster,
-    command: str,
-    plan: Planner,
-    *,
-    yes: bool,
-    events: bool,
-    nothing: str = "",
-    edit: Edit | None = None,
+    change: Change,
+    nothing: str = "Nothing to do.",
 ) -> None:
-    """Carry out a plan that does not come from the cluster file, and show the cluster's health."""
-    from etcdpilot.workflows.execute import Change, Goal
+    """Carry out a change that is not in the cluster file, and show the cluster's health."""
+    terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
+    outcome = asyncio.run(execute_on(chosen, change, terminal))
+    if call.prints_text and outcome.status is not None:
+        click.echo(status.summary(outcome.status))
+        newest = outcome.status.backups.newest if outcome.status.backups else None
+        if newest and any(isinstance(each.step, SaveSnapshot) for each in outcome.last.steps):
+            click.echo(f"  backup: {newest.where.removeprefix('file://')}")
 
-    change = Change(command, plan=plan, edit=edit, goal=Goal.KEEP_HEALTHY)
-    carry_out_anywhere(chosen, change, yes=yes, events=events, nothing=nothing)
 
-
-def format_for(output: str, *, events: bool) -> Format:
-    """These commands print one JSON document at their end with `-o json`."""
-    if events:
-        return Format.EVENTS
-    return Format.NOTHING if output == "json" else Format.TEXT
+def format_for(call: Invocation) -> Format:
+    """For commands that print one JSON document at their end with `-o json`."""
+    return Format.NOTHING if call.wants_json and not call.events else call.format

@@ -7,13 +7,13 @@ import sys
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from enum import Enum
 from typing import TYPE_CHECKING, ClassVar
 
 import click
 
 from etcdpilot.applying.asking import ask_in_own_thread
 from etcdpilot.console import documents, plans
+from etcdpilot.console.invocation import Format, wants_details
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
@@ -26,14 +26,6 @@ if TYPE_CHECKING:
 
 # Returns if the user agrees, and raises Refused otherwise.
 Question = Callable[["ClusterContext", "Plan"], None]
-
-
-class Format(Enum):
-    """What is printed while a command runs."""
-
-    TEXT = "text"
-    EVENTS = "events"  # one JSON object a line
-    NOTHING = "nothing"  # the command prints one JSON document at its end
 
 
 @dataclass
@@ -84,19 +76,6 @@ async def wait_for_answer(question: Callable[[], None]) -> None:
     Terminal.is_asking = False
 
 
-DETAILS = "etcdpilot.details"
-
-
-def remember_details(ctx: click.Context, option: click.Parameter, value: bool) -> None:
-    ctx.meta[DETAILS] = value
-
-
-def wants_details() -> bool:
-    """Whether the command was called with --diff."""
-    ctx = click.get_current_context(silent=True)
-    return ctx is not None and bool(ctx.meta.get(DETAILS))
-
-
 @contextmanager
 def ignoring_closed_output() -> Iterator[None]:
     """Continue a change although its output was closed, for example by `| head`."""
@@ -106,10 +85,6 @@ def ignoring_closed_output() -> Iterator[None]:
         null_device = os.open(os.devnull, os.O_WRONLY)
         os.dup2(null_device, sys.stdout.fileno())
         os.close(null_device)
-
-
-def format_of(output: str, *, events: bool) -> Format:
-    return Format.EVENTS if events or output == "json" else Format.TEXT
 
 
 def confirm(question: str) -> None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.model.advice import Remedy, remedy_fields, rendered
+from etcdpilot.model.codec import encode
 from etcdpilot.model.membership import Membership
 from etcdpilot.model.selection import Selection
 
@@ -40,11 +41,7 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
     )
     return {
         "cluster": {
-            "name": status.name,
-            "id": status.id,
-            "healthy": status.healthy,
-            "revision": status.revision,
-            "leader": status.leader,
+            **fields_of(status, "name", "id", "healthy", "revision", "leader"),
             "quorum": quorum_document(status.quorum),
             "tolerance": status.quorum.tolerance,
             "version": status.version,
@@ -62,11 +59,7 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
 def finding_document(finding: Finding, cluster: Selection | None = None) -> dict[str, Any]:
     """`cluster`: if it is not that of the running command."""
     return {
-        "rule": finding.rule,
-        "severity": finding.severity.value,
-        "where": finding.where,
-        "what": finding.what,
-        "why": finding.why,
+        **fields_of(finding, "rule", "severity", "where", "what", "why"),
         **remedy_fields(finding.remedy, cluster or selection()),
     }
 
@@ -76,12 +69,7 @@ def backups_document(backups: Backups, cluster: Selection | None = None) -> dict
     here."""
     newest, every = backups.newest, backups.wanted_every
     return {
-        "newest": newest
-        and {
-            **asdict(newest),
-            "taken_at": newest.taken_at.isoformat(),
-            "proved_at": newest.proved_at.isoformat(),
-        },
+        "newest": encode(newest, tagged=False),
         "age": None if backups.age is None else round(backups.age.total_seconds()),
         "wanted_every": None if every is None else round(every.total_seconds()),
         "overdue": backups.overdue,
@@ -92,17 +80,12 @@ def backups_document(backups: Backups, cluster: Selection | None = None) -> dict
 
 
 def member_document(row: MemberRow) -> dict[str, Any]:
-    expires = row.certificate_expires
-    return {**asdict(row), "certificate_expires": expires.isoformat() if expires else None}
+    document: dict[str, Any] = encode(row, selection(), tagged=False)
+    return document
 
 
 def quorum_document(quorum: Quorum) -> dict[str, Any]:
-    return {
-        "voters": quorum.voters,
-        "answering": quorum.answering,
-        "needed": quorum.needed,
-        "holds": quorum.holds,
-    }
+    return fields_of(quorum, "voters", "answering", "needed", "holds")
 
 
 def health_document(health: Health) -> dict[str, Any]:
@@ -168,3 +151,9 @@ def plain(value: object) -> object:
     if is_dataclass(value) and not isinstance(value, type):
         return asdict(value)
     return str(value)
+
+
+def fields_of(value: object, *names: str) -> dict[str, Any]:
+    """These attributes. They are named, so that a new field does not appear in the output by
+    itself."""
+    return {name: encode(getattr(value, name), selection(), tagged=False) for name in names}

@@ -3,22 +3,19 @@ endpoints as with etcdctl."""
 
 from __future__ import annotations
 
-import functools
 import os
 import sys
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from etcdpilot.console.advice import select, selection
 from etcdpilot.console.selecting import (
-    Callback,
     NoClusterFile,
-    SelectedCluster,
     default_state,
     find_file,
     select_cluster,
@@ -29,6 +26,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClientAccess
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import Selection
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
@@ -36,9 +34,10 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.execute import Change, Dialog, Outcome
     from etcdpilot.workflows.opening import ClusterContext
 
+    pass
+
 PASSWORD = "ETCDPILOT_PASSWORD"
 MOST_SHOWN = 4
-FILE = click.Path(exists=True, dir_okay=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,7 +273,7 @@ async def opened(
             yield context
 
 
-async def carry_out_on(
+async def execute_on(
     chosen: SelectedCluster | ExternalCluster, change: Change, dialog: Dialog
 ) -> Outcome:
     from etcdpilot.workflows.execute import execute, execute_external
@@ -293,34 +292,17 @@ async def preview_on(chosen: SelectedCluster | ExternalCluster, change: Change) 
     return await preview(chosen.file, chosen.state, change)
 
 
-def with_endpoints(command: Callback) -> Callback:
-    """`--endpoints --cacert --cert --key --user`; the command gets `external`."""
+def external_environment(chosen: ExternalCluster) -> dict[str, str]:
+    """The variables for etcdctl, without the password."""
+    variables = {
+        "ETCDCTL_ENDPOINTS": ",".join(chosen.endpoints),
+        "ETCDCTL_CACERT": absolute(chosen.cacert),
+        "ETCDCTL_CERT": absolute(chosen.cert),
+        "ETCDCTL_KEY": absolute(chosen.key),
+        "ETCDCTL_USER": (chosen.user or "").partition(":")[0],
+    }
+    return {name: value for name, value in variables.items() if value}
 
-    @click.option(
-        "--endpoints",
-        default="",
-        help="Client URLs of a cluster, separated by commas. No cluster file is needed.",
-    )
-    @click.option(
-        "--cacert", type=FILE, help="CA certificate that signed the certificates of the servers."
-    )
-    @click.option("--cert", type=FILE, help="Client certificate.")
-    @click.option("--key", type=FILE, help="Key of the client certificate.")
-    @click.option(
-        "--user",
-        metavar="NAME[:PASSWORD]",
-        help=f"etcd user. The password is asked for, or read from ${PASSWORD}.",
-    )
-    @functools.wraps(command)
-    def wrapped(
-        endpoints: str,
-        cacert: str | None,
-        cert: str | None,
-        key: str | None,
-        user: str | None,
-        **arguments: Any,
-    ) -> Any:
-        given = ExternalCluster(split(endpoints), cacert, cert, key, user)
-        return command(external=given, **arguments)
 
-    return wrapped
+def absolute(path: str | None) -> str:
+    return str(Path(path).absolute()) if path else ""

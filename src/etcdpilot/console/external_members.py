@@ -1,128 +1,51 @@
-"""`member …` for external clusters: each command changes the member list, and prints what to do on
-the hosts."""
+"""What the user has to do on the hosts after the member list of an external cluster has changed."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-import click
-
-from etcdpilot.console.dialog import Format, Terminal, confirm_steps, format_of
-from etcdpilot.console.endpoints import ExternalCluster, carry_out_on
 from etcdpilot.console.status import summary
 from etcdpilot.libs.identifiers import plain_hex
 
 if TYPE_CHECKING:
     from etcdpilot.model.status import MemberRow, Status
-    from etcdpilot.workflows.execute import Outcome, Planner
-    from etcdpilot.workflows.opening import LockedContext
 
 
-def add(chosen: ExternalCluster, name: str, host: str | None, *, yes: bool, events: bool) -> None:
-    from etcdpilot.workflows import external_members
-
-    done = carry_out(
-        chosen,
-        f"member add {name}",
-        lambda context: external_members.join(context, name, host),
-        yes=yes,
-        events=events,
-    )
-    print_next_step(done, name, f"{name} is a voting member already.")
+def added_text(name: str, status: Status, steps: int) -> str:
+    return next_step(name, status, steps) or f"{name} is a voting member already."
 
 
-def substitute(
-    chosen: ExternalCluster, name: str, host: str | None, *, yes: bool, events: bool
-) -> None:
-    from etcdpilot.workflows import external_members
-
-    done = carry_out(
-        chosen,
-        f"member replace {name}",
-        lambda context: external_members.substitute(context, name, host),
-        yes=yes,
-        events=events,
-        record=lambda context: external_members.note_replaced(context, name),
-    )
-    idle = (
+def replaced_text(name: str, status: Status, steps: int) -> str:
+    return next_step(name, status, steps) or (
         f"{name} answers, so it is not replaced. To move it to another host, add a member with another name there,\n"
         f"and then remove {name}."
     )
-    print_next_step(done, name, idle)
 
 
-def remove(chosen: ExternalCluster, name: str, *, yes: bool, events: bool) -> None:
-    from etcdpilot.workflows import external_members
+def removed_text(name: str, status: Status, steps: int) -> str:
+    on_host = f"The etcd of {name} ends by itself. Disable its service. Rename its data directory before it joins again."
+    return "\n".join([summary(status), on_host, client_urls(status)])
 
-    done = carry_out(
-        chosen,
-        f"member remove {name}",
-        lambda context: external_members.leave(context, name),
-        yes=yes,
-        events=events,
+
+def promoted_text(status: Status, steps: int) -> str:
+    return summary(status) if steps else "There is no learner."
+
+
+def moved_text(name: str, status: Status, steps: int) -> str:
+    row = row_of(status, name)
+    if row is None:
+        return ""
+    url = ",".join(row.peer_urls)
+    return (
+        f"The other members look for {name} at {url} now. Restart its etcd there, with these options:\n"
+        f"    --initial-advertise-peer-urls={url}  --listen-peer-urls={url}\n"
+        "Change its client URLs too, if they contain the old address."
     )
-    if done is not None and done.status is not None:
-        click.echo(summary(done.status))
-        click.echo(
-            f"The etcd of {name} ends by itself. Disable its service. Rename its data directory before it joins again."
-        )
-        click.echo(client_urls(done.status))
 
 
-def promote(chosen: ExternalCluster, *, yes: bool, events: bool) -> None:
-    from etcdpilot.workflows import external_members
-
-    done = carry_out(chosen, "member promote", external_members.promote, yes=yes, events=events)
-    if done is not None and done.status is not None:
-        click.echo(summary(done.status) if done.steps else "There is no learner.")
-
-
-def update(chosen: ExternalCluster, name: str, host: str, *, yes: bool, events: bool) -> None:
-    from etcdpilot.workflows import external_members
-
-    done = carry_out(
-        chosen,
-        f"member update {name}",
-        lambda context: external_members.move(context, name, host),
-        yes=yes,
-        events=events,
-    )
-    row = row_of(done, name)
-    if row is not None:
-        url = ",".join(row.peer_urls)
-        click.echo(
-            f"The other members look for {name} at {url} now. Restart its etcd there, with these options:\n"
-            f"    --initial-advertise-peer-urls={url}  --listen-peer-urls={url}\n"
-            "Change its client URLs too, if they contain the old address."
-        )
-
-
-def carry_out(
-    chosen: ExternalCluster,
-    command: str,
-    plan: Planner,
-    *,
-    yes: bool,
-    events: bool,
-    record: Callable[[LockedContext], None] | None = None,
-) -> Outcome | None:
-    """None if the output is for a program. `record` is called before the first step."""
-    from etcdpilot.workflows.execute import Change, record_nothing
-
-    output = format_of("", events=events)
-    terminal = Terminal(confirm_steps(yes=yes), output, skip_empty=True)
-    outcome = asyncio.run(
-        carry_out_on(chosen, Change(command, plan=plan, record=record or record_nothing), terminal)
-    )
-    return outcome if output is Format.TEXT else None
-
-
-def row_of(done: Outcome | None, name: str) -> MemberRow | None:
+def row_of(status: Status, name: str) -> MemberRow | None:
     """`name` may also be an ID."""
-    rows = done.status.members if done is not None and done.status is not None else ()
-    number = plain_hex(name)
+    rows, number = status.members, plain_hex(name)
     return next(
         (row for row in rows if row.name == name or plain_hex(row.id or "") == number), None
     )
@@ -133,15 +56,11 @@ def client_urls(status: Status) -> str:
     return f"Programs that use this cluster need its client URLs:\n    {urls}"
 
 
-def print_next_step(done: Outcome | None, name: str, idle: str) -> None:
-    """Print how to start the new member, if it does not run yet. `idle`: the text if nothing was
-    done."""
-    if done is None or done.status is None:
-        return
-    row, status = row_of(done, name), done.status
+def next_step(name: str, status: Status, steps: int) -> str:
+    """How to start the new member, if it does not run yet. Empty if nothing was done."""
+    row = row_of(status, name)
     if row is None or row.state != "added":
-        click.echo(f"{summary(status)}\n{client_urls(status)}" if done.steps else idle)
-        return
+        return f"{summary(status)}\n{client_urls(status)}" if steps else ""
     from etcdpilot.rendering.joining import Newcomer, start_instructions
 
     other = next(each for each in status.members if each.client_urls and each.peer_urls)
@@ -154,5 +73,5 @@ def print_next_step(done: Outcome | None, name: str, idle: str) -> None:
         other.peer_urls[0],
         status.version or "",
     )
-    click.echo("\n" + "\n".join(start_instructions(new)))
-    click.echo("\nWhen it runs, run the same command again: it gives the new member its vote.")
+    again = "When it runs, run the same command again: it gives the new member its vote."
+    return "\n".join(["", *start_instructions(new), "", again])

@@ -2,26 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from datetime import datetime
 
 from etcdpilot.console.text import clean, mark
 from etcdpilot.state.journal import JournalEntry
-
-
-def journal_lines(entries: Sequence[JournalEntry]) -> list[str]:
-    """A step that began and did not end is unfinished: it was interrupted, or still runs."""
-    ends: dict[tuple[str, str], list[JournalEntry]] = {}
-    lines = []
-    for entry in reversed(entries):
-        later = ends.setdefault((entry.run, entry.step), [])
-        if entry.event in ("done", "failed"):
-            later.append(entry)
-        elif entry.event == "started":
-            lines.append(journal_line(entry, later.pop() if later else None))
-        else:
-            lines.append(journal_line(entry, entry))
-    return lines[::-1]
 
 
 def journal_line(start: JournalEntry, end: JournalEntry | None) -> str:

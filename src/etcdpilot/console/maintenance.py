@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.advice import selection, shown
+from etcdpilot.console.documents import fields_of
 from etcdpilot.console.text import clean, indented, mark, plural, wrapped
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.health import Health
@@ -125,9 +126,7 @@ def record_document(
     tasks = []
     for each in sorted(record.tasks, key=lambda each: list(Task).index(each.result.task)):
         found = {
-            "task": each.result.task.value,
-            "outcome": each.result.outcome.value,
-            "text": each.result.text,
+            **fields_of(each.result, "task", "outcome", "text"),
             "ended": each.ended,
             "completed": each.completed,
         }

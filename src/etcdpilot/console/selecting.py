@@ -3,20 +3,17 @@ the options -f, --state and -o, which most commands share."""
 
 from __future__ import annotations
 
-import functools
 import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import click
 from click import get_current_context
 
 from etcdpilot.console import suggestions
 from etcdpilot.console.advice import select
 from etcdpilot.files.permissions import user_name
 from etcdpilot.files.reading import folder_of
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Problem, SpecError
@@ -24,6 +21,7 @@ from etcdpilot.model.interfaces import with_addresses
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.records import ADDRESSES, IDENTITY
+from etcdpilot.workflows.selected import SelectedCluster
 
 LOCAL_FOLDER = Path(".etcdpilot")
 Callback = Callable[..., Any]
@@ -31,52 +29,6 @@ Callback = Callable[..., Any]
 
 class NoClusterFile(SpecError):
     """No cluster file was given, and there is none here."""
-
-
-@dataclass(frozen=True, slots=True)
-class SelectedCluster:
-    """A cluster file with its contents and its state directory."""
-
-    file: Path
-    wanted: ClusterSpec
-    state: Path
-    warnings: tuple[Problem, ...]
-
-
-def with_output(command: Callback) -> Callback:
-    """Accept `-o json` before and after the command. It gets the argument `output`."""
-
-    @click.option(
-        "-o",
-        "--output",
-        "own_output",
-        type=click.Choice(["human", "json"]),
-        default=None,
-        help="Output format.",
-    )
-    @functools.wraps(command)
-    def wrapped(own_output: str | None, **arguments: Any) -> Any:
-        ctx = get_current_context()
-        return ctx.invoke(command, output=own_output or ctx.obj["output"] or "human", **arguments)
-
-    return wrapped
-
-
-def with_file(command: Callback) -> Callback:
-    """Accept `-f` and `--state` before and after the command. It gets the arguments `file` and
-    `state`."""
-
-    @click.option(
-        "-f", "--file", "own_file", metavar="FILE", default=None, help="The cluster file."
-    )
-    @click.option("--state", "own_state", metavar="DIR", default=None, help="The state directory.")
-    @functools.wraps(command)
-    def wrapped(own_file: str | None, own_state: str | None, **arguments: Any) -> Any:
-        ctx = get_current_context()
-        file, state = own_file or ctx.obj["file"], own_state or ctx.obj["state"]
-        return ctx.invoke(command, file=file, state=state, **arguments)
-
-    return wrapped
 
 
 def select_cluster(
@@ -122,31 +74,6 @@ def is_link_to_cluster(link: Path, wanted: ClusterSpec) -> bool:
         return (state / IDENTITY.name).exists() and not has_own_file
 
     return was_built_from(link.resolve()) and not was_built_from(link)
-
-
-def require_records(chosen: SelectedCluster, impossible: str) -> None:
-    """Raise SpecError if this machine has not built the cluster. `impossible` says what cannot be
-    done without the records of it."""
-    built_here = chosen.wanted.has_hosts and chosen.wanted.adopted is None
-    if built_here and StateFolder(chosen.state).identity() is None:
-        raise SpecError(
-            impossible,
-            why=f"{chosen.state} has no records of {chosen.wanted.name}.",
-            remedy=Remedy(
-                "To build the cluster:",
-                Command("apply"),
-                "If it exists, and was built from another directory or machine:",
-                Command("state import FILE"),
-            ),
-        )
-
-
-def need_credentials(chosen: SelectedCluster, command: str) -> None:
-    """See `fetch_credentials`. Other clusters are spared its imports."""
-    if chosen.wanted.adopted is not None:
-        from etcdpilot.workflows.opening import fetch_credentials
-
-        fetch_credentials(chosen.wanted, chosen.state, command)
 
 
 def keep_owner(state: Path) -> None:

@@ -2,27 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_schedule_on_members
+from etcdpilot.files.reading import read_text
 from etcdpilot.libs.yaml_text import read_document
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.backups import DAILY, interval_of
-from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
+from etcdpilot.model.errors import (
+    ClusterFailed,
+    HostFailed,
+    SpecError,
+)
 from etcdpilot.model.plans import Plan
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
-from etcdpilot.state.records import FORMER
+from etcdpilot.state.records import FORMER, SCHEDULES
+from etcdpilot.state.schedules import has_timer, note_members
 from etcdpilot.workflows import opening
-from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.execute import Change, CurrentFile, Edit, Goal, replace_text
+from etcdpilot.workflows.opening import ClusterContext, LockedContext
 
 if TYPE_CHECKING:
     from etcdpilot.backups.collecting import NotKept
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.saving import Saved
     from etcdpilot.libs.yaml_text import Setting
-    from etcdpilot.workflows.execute import CurrentFile, Edit
+    from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.state.directory import LockedState
+    from etcdpilot.workflows.execute import Outcome
+    from etcdpilot.workflows.selected import SelectedCluster
 
 
 async def schedule_on_members(context: ClusterContext, *, remove: bool = False) -> Plan:
@@ -105,7 +118,7 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
         why_overdue,
     )
     from etcdpilot.backups.saving import Saved
-    from etcdpilot.workflows.backups import with_warnings
+    from etcdpilot.workflows.backups import note_verified, with_warnings
     from etcdpilot.workflows.take_over import keep_state_copy
 
     wanted = on_members(context.wanted)
@@ -140,7 +153,76 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
                 )
                 result = replace(result, notes=(*result.notes, note)) if note else result
                 result = await with_warnings(result, context)
+                note_verified(context.state.root, result.manifest, result.where)
             yield result
             is_recent = context.clock.now() - found.taken_at <= 2 * every
             if isinstance(result, NotKept) and not result.name and is_recent:
                 break  # after a newer one, this one would never be fetched
+
+
+async def edit_file(path: Path, state: LockedState, edit: Edit) -> bool:
+    """Change only the cluster file, without looking at the cluster. Returns whether it changed."""
+    text = read_text(path)
+    edited = await edit(CurrentFile(path, text, opening.interpret(text, path)[0], state))
+    replace_text(path, text, edited)
+    return edited != text
+
+
+async def end_schedule_in(
+    path: Path, wanted: ClusterSpec, state: LockedState, *, on_members: bool
+) -> bool:
+    """What does not take backups any more must not be in the cluster file, or `status` and `plan`
+    would remind of it. Returns whether the file changed."""
+    here = not state.read(SCHEDULES).cron_line and not has_timer(wanted)
+    return await edit_file(path, state, end_schedule(here=here, on_members=on_members))
+
+
+def require_schedule(schedule: str) -> None:
+    try:
+        interval_of(schedule)
+    except ValueError as error:
+        raise SpecError(f"{error}.") from None
+
+
+def schedule_edit(
+    wanted: ClusterSpec, schedule: str, keep: Mapping[str, int], *, on_members: bool
+) -> Edit | None:
+    """What to write into the cluster file, if it does not say it yet."""
+    settings = wanted.backup
+    is_known = settings is not None and (settings.on_members if on_members else settings).scheduled
+    if is_known and not schedule and not keep:
+        return None
+    require_schedule(schedule or DAILY)
+    return set_schedule(schedule, keep, on_members=on_members)
+
+
+def scheduling_members(wanted: ClusterSpec, schedule: str, keep: Mapping[str, int]) -> Change:
+    """Install timers for backups on the hosts."""
+    edit = schedule_edit(wanted, schedule, keep, on_members=True)
+    require_timers(wanted)
+
+    async def note(context: LockedContext, outcome: Outcome) -> None:
+        note_members(context.state, scheduled=True)
+
+    return Change("backup schedule", schedule_on_members, edit, goal=Goal.KEEP_HEALTHY, then=note)
+
+
+def unscheduling_members(chosen: SelectedCluster, on_edit: Callable[[], None]) -> Change:
+    """The cluster file is edited last, because it says where the timers save snapshots."""
+    require_timers(chosen.wanted)
+
+    async def note(context: LockedContext, outcome: Outcome) -> None:
+        note_members(context.state, scheduled=False)
+        if await end_schedule_in(chosen.file, chosen.wanted, context.state, on_members=True):
+            on_edit()
+
+    plan = partial(schedule_on_members, remove=True)
+    return Change("backup schedule", plan, goal=Goal.KEEP_HEALTHY, then=note)
+
+
+def require_timers(wanted: ClusterSpec) -> None:
+    if not wanted.abilities.has_timers:
+        raise SpecError(
+            "Local clusters cannot take backups on their members' hosts.",
+            remedy=Remedy("Install the schedule on this machine:", Command("backup schedule")),
+        )

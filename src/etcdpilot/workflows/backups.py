@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.files.permissions import make_private_directory
+from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.backups import LastBackup
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
@@ -18,14 +20,18 @@ from etcdpilot.model.v2_api import REMOVED
 from etcdpilot.model.versions import PATTERN, Version
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.last_backup import forget_backup, note_backup
+from etcdpilot.state.schedules import note_scheduled_run
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.saving import Saved
-    from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
+    from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.planning.retention import Kept
     from etcdpilot.workflows.opening import ClusterContext
     from etcdpilot.workflows.recovering import Drilled
+    from etcdpilot.workflows.selected import SelectedCluster
+
+    pass
 
 LOCAL_STORE = "backups"  # below the state directory
 TEMPORARY = "drill"  # the folder and the name of the cluster in which a backup is tested
@@ -174,3 +180,54 @@ async def etcd_of(wanted: ClusterSpec | None) -> str | None:
     if platform.system() != "Linux":
         return None  # the binaries of the hosts do not run here
     return str(await provide(wanted.source, str(wanted.version), HERE) / "etcd")
+
+
+async def prune_store(
+    chosen: SelectedCluster,
+    store: SnapshotStore,
+    policy: RetentionPolicy | None = None,
+    *,
+    delete: bool = True,
+) -> tuple[tuple[Kept, ...], tuple[Manifest, ...]]:
+    """Without a `policy`, that of the cluster file applies, and only to backups that a schedule has
+    taken. Raises SpecError if there is none."""
+    settings = chosen.wanted.backup
+    wanted = policy or (settings.keep if settings is not None else None)
+    if wanted is None:
+        raise SpecError(
+            "Nothing was deleted, because no option or setting tells how many backups to keep.",
+            remedy=Remedy(
+                "Set `backup: {keep: {daily: 7}}` in the cluster file, or run for example:",
+                Command("backup prune --keep-last 7"),
+            ),
+        )
+    every = policy is not None
+    return await prune(store, chosen.wanted.name, wanted, chosen.state, delete=delete, every=every)
+
+
+async def take_backup(
+    context: ClusterContext,
+    place: SnapshotStore | Path,
+    member: str,
+    root: Path | None,
+    *,
+    scheduled: bool,
+) -> Saved:
+    """Save it, and record it for `status` if the cluster has a state directory `root`."""
+    endpoints = context.connection.endpoints
+    if member and member not in endpoints:
+        raise SpecError(f"There is no member {member}.", remedy=f"Members: {', '.join(endpoints)}.")
+    saved = await save(context, place, member, scheduled=scheduled)
+    if root is not None:
+        note_verified(root, saved.manifest, saved.where)
+        if scheduled:
+            note_scheduled_run(StateFolder(root))
+    return saved
+
+
+def record_verdict(root: Path, store: SnapshotStore, manifest: Manifest, *, sound: bool) -> None:
+    """For `status`: the backup is the newest verified one, or it does not count any more."""
+    if sound:
+        note_verified(root, manifest, f"{store.url}/{manifest.snapshot_name}")
+    else:
+        forget_backup(StateFolder(root), manifest.name)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,10 +16,14 @@ from etcdpilot.model.given import GivenFiles
 from etcdpilot.observing.given_certificates import PairUse, authority_findings, look_at_pair, uses
 from etcdpilot.rendering.certificate_files import wanted_requests
 from etcdpilot.state.certificate_requests import RequestFolder
-from etcdpilot.state.directory import LockedState
+from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.lock import locked
+from etcdpilot.workflows import opening
 
 if TYPE_CHECKING:
     from cryptography import x509
+
+    from etcdpilot.workflows.selected import SelectedCluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,3 +290,26 @@ def judged(
             remedy=remedy,
         )
     return tuple(finding for finding in found if finding.severity is not Severity.INFO)
+
+
+async def request_certificates(
+    chosen: SelectedCluster, owners: tuple[str, ...]
+) -> tuple[SigningRequest, ...]:
+    with locked(StateFolder(chosen.state), "pki request", datetime.now(UTC)) as state:
+        return make_requests(await with_present_addresses(chosen, state), state, owners)
+
+
+async def import_signed(
+    chosen: SelectedCluster, files: list[tuple[str, bytes]], ca: bytes | None, peer_ca: bytes | None
+) -> ImportedCertificates:
+    now = datetime.now(UTC)
+    with locked(StateFolder(chosen.state), "pki import", now) as state:
+        wanted = await with_present_addresses(chosen, state)
+        return import_certificates(wanted, state, files, ca, peer_ca, now)
+
+
+async def with_present_addresses(chosen: SelectedCluster, state: LockedState) -> ClusterSpec:
+    """The cluster with the present addresses of its members, which are recorded."""
+    async with opening.open_cluster(chosen.wanted, state, chosen.warnings) as context:
+        state.keep_assumed()
+        return context.wanted

@@ -2,27 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.certificate_steps import IssueOperatorCertificate
-from etcdpilot.observing.recorded_state import remember, remember_identity
+from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.recorded_state import operator, remember, remember_identity
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, MACHINES
 from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows import opening
 from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.selected import need_credentials
 
 if TYPE_CHECKING:
     from etcdpilot.model.certificate_rows import CertificateReport
     from etcdpilot.model.cluster import ClusterSpec
     from etcdpilot.model.plans import Plan
     from etcdpilot.model.recorded_state import IssuedClient
-    from etcdpilot.observing.clock import Clock
     from etcdpilot.pki.client_options import ClientOptions
-    from etcdpilot.state.directory import StateFolder
     from etcdpilot.workflows.execute import Change, NextStage, Outcome
+    from etcdpilot.workflows.selected import SelectedCluster
 
 
 async def report(context: ClusterContext) -> CertificateReport:
@@ -125,9 +129,7 @@ def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:
     return has_run and not has_authorities and wanted.issues_certificates
 
 
-def issue_client(
-    wanted: ClusterSpec, state: StateFolder, options: ClientOptions, clock: Clock
-) -> IssuedClient:
+def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClient:
     """Issue a certificate for a client. No host is changed, so the hosts are not locked."""
     from etcdpilot.applying import clients
     from etcdpilot.applying.certificates import make_missing
@@ -135,9 +137,10 @@ def issue_client(
     from etcdpilot.state.journal import Journal
     from etcdpilot.state.lock import locked, user
 
-    opening.fetch_credentials(wanted, state.root, "pki client")
-    with locked(state, "pki client", clock.now()) as held:
-        if has_run_without_tls(wanted, state):
+    wanted, clock = chosen.wanted, SystemClock()
+    need_credentials(chosen, "pki client")
+    with locked(StateFolder(chosen.state), "pki client", clock.now()) as held:
+        if has_run_without_tls(wanted, held):
             make_missing(authority_names(wanted), wanted, held, clock.now())
         issued = clients.issue_client(wanted, held, options, clock.now())
         words = f"issue a client certificate {options.name} for {issued.common_name}, {issued.fingerprint}"
@@ -156,3 +159,33 @@ RESTART = (
     "Patroni reads its certificate files again by itself. Restart kube-apiserver, flannel, CoreDNS, and other programs that "
     "read them only when they start.",
 )
+
+
+@dataclass(frozen=True, slots=True)
+class Renewed:
+    valid_until: datetime | None
+    clients: tuple[IssuedClient, ...]
+    left_out: tuple[IssuedClient, ...]  # their files are not where they were written
+
+
+def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
+    """Issue all leaves again, without restarts."""
+    from etcdpilot.state.clients import issued_clients
+    from etcdpilot.workflows.execute import Change, Goal  # not for `pki status`
+
+    before: list[IssuedClient] = []
+
+    async def plan(context: ClusterContext) -> Plan:
+        if not context.done:
+            before[:] = issued_clients(context.state)
+        return await renew(context)
+
+    async def compare(context: ClusterContext, outcome: Outcome) -> None:
+        old = {each.fingerprint for each in before}
+        new = tuple(each for each in issued_clients(context.state) if each.fingerprint not in old)
+        places = {(each.name, each.directory) for each in new}
+        others = tuple(each for each in before if (each.name, each.directory) not in places)
+        own = operator(context.state)
+        show(Renewed(own.not_after if own else None, new, others))
+
+    return Change("pki renew", plan=plan, goal=Goal.KEEP_HEALTHY, then=compare)

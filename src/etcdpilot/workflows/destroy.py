@@ -13,11 +13,11 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from etcdpilot.files.reading import read_text
 from etcdpilot.libs.yaml_text import read_document
-from etcdpilot.model.errors import Busy, HostFailed
+from etcdpilot.model.errors import Busy, HostFailed, Refused
 from etcdpilot.model.operations import OpenOperation, OperationKind
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.releases import NEWEST
@@ -28,7 +28,8 @@ from etcdpilot.planning.destroying import destroy_plan
 from etcdpilot.rendering.schedule import on_members
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER, KEPT_DATA, KeptData
+from etcdpilot.state.records import FORMER, KEPT_DATA, SCHEDULES, KeptData
+from etcdpilot.state.schedules import is_installed, timer_name, upkeep_timer
 from etcdpilot.state.store import RecordDirectory
 from etcdpilot.state.upkeep import only_run
 from etcdpilot.workflows import opening
@@ -37,6 +38,10 @@ from etcdpilot.workflows.machines import left_machines
 from etcdpilot.workflows.opening import ClusterContext, LockedContext
 from etcdpilot.workflows.recovering import require_known
 from etcdpilot.workflows.unfinished import forget_destruction
+
+if TYPE_CHECKING:
+    from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.workflows.selected import SelectedCluster
 
 ARCHIVE = "destroyed"  # next to the state directories of other clusters
 
@@ -55,6 +60,8 @@ class Destroyed:
     data: tuple[KeptData, ...]
     still_installed: tuple[str, ...] = ()
     snapshots: str = ""  # the directory on the hosts with those that members took, if any
+    timers: tuple[tuple[str, str], ...] = ()  # left on this machine: unit, and its command
+    cron_line: str = ""
 
 
 @dataclass
@@ -109,6 +116,7 @@ async def destroy(
     again continues.
     """
     destruction = Destruction(gone, only_host)
+    cron_line = StateFolder(root).read(SCHEDULES).cron_line
     known, existed = StateFolder(root).identity() is not None, root.exists()
     change = Change(
         "destroy",
@@ -130,21 +138,29 @@ async def destroy(
         place = archive(root, name, SystemClock().now())
     contained, still_installed = destruction.contained, destruction.still_installed
     snapshots = "" if contained else on_members(outcome.wanted).directory
-    return Destroyed(name, known, root, place, contained, kept, still_installed, snapshots)
+    units = ((timer_name(name), "backup schedule"), (upkeep_timer(name), "upkeep install"))
+    timers = tuple((unit, command) for unit, command in units if is_installed(unit))
+    return Destroyed(
+        name, known, root, place, contained, kept, still_installed, snapshots, timers, cron_line
+    )
 
 
-async def free_host(path: Path | None, cluster: str, host: str, dialog: Dialog) -> Destroyed | None:
+async def free_host(
+    chosen: SelectedCluster | None, cluster: str, host: str, dialog: Dialog
+) -> Destroyed | None:
     """Remove from `host` what a former member of `cluster` has left there. None if that is nothing.
 
-    The cluster file at `path` only tells how to log in, and where files are on hosts. No record of
+    The `chosen` cluster file only tells how to log in, and where files are on hosts. No record of
     the cluster is needed.
     """
+    if chosen and chosen.wanted.name == cluster and StateFolder(chosen.state).identity():
+        refuse_member(chosen.wanted, host)
     with TemporaryDirectory(prefix="etcdpilot-") as scratch:
         file = Path(scratch) / "cluster.yaml"
         text = {
             "name": cluster,
             "etcd": {"version": str(NEWEST[0])},  # any: nothing is installed
-            "hosts": host_settings(path),
+            "hosts": host_settings(chosen.file if chosen else None),
             "members": [{"name": "former-member", "host": host}],
         }
         file.write_text(json.dumps(text))
@@ -203,3 +219,12 @@ def archive(root: Path, cluster: str, now: datetime) -> Path:
     with locked(StateFolder(place), "destroy", now) as archived:
         forget_destruction(archived)
     return place
+
+
+def refuse_member(wanted: ClusterSpec, host: str) -> None:
+    for member in wanted.members:
+        if member.host == host:
+            raise Refused(
+                f"{host} is the host of {member.name}, which belongs to {wanted.name}.",
+                remedy=f"Remove the member, which also frees its host:\n    etcdpilot member remove {member.name}",
+            )

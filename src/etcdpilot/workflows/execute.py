@@ -57,6 +57,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.errors import Problem
     from etcdpilot.model.status import Status
 
+
 # plans that are made when the cluster keeps changing, for example because members are starting
 ATTEMPTS = 5
 SETTLING_SECONDS = 10.0  # for an election, or a busy member, right after the last step
@@ -287,16 +288,6 @@ async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
     await require_allowed(context, change.command)
     plan = await change.plan(context)
     return plan if context.wanted.has_hosts else without_hosts(plan)
-
-
-async def edit_file(path: Path, root: Path, command: str, edit: Edit) -> bool:
-    """Change only the cluster file, without looking at the cluster. Returns whether it changed."""
-    with locked(StateFolder(root), command, SystemClock().now()) as state:
-        text = read_text(path)
-        edited = await edit(CurrentFile(path, text, opening.interpret(text, path)[0], state))
-        replace_text(path, text, edited)
-        state.keep_assumed()
-    return edited != text
 
 
 async def execute_external(

@@ -1,16 +1,31 @@
-"""Add, remove, replace and move members, by editing the cluster file and applying it."""
+"""Add, remove, replace and move members, by editing the cluster file and applying it. Where
+somebody else manages the hosts, only the member list is changed."""
 
 from __future__ import annotations
 
+from functools import partial
+from typing import TYPE_CHECKING
+
 from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
+from etcdpilot.files.reading import read_text
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.planning.membership import ABSENT
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import external_members, opening, operations
 from etcdpilot.workflows.execute import Change, CurrentFile
 from etcdpilot.workflows.machines import note_second_replacement
 from etcdpilot.workflows.opening import ClusterContext
+from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.status import status_of_cluster
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans import Plan
+    from etcdpilot.workflows.execute import Planner
+    from etcdpilot.workflows.opening import LockedContext
 
 
 def add(
@@ -25,7 +40,9 @@ def add(
     async def edit(file: CurrentFile) -> str:
         return with_member(file, name, host, client_port, peer_port, extra_names)
 
-    return Change(f"member add {name}", edit=edit)
+    return Change(
+        f"member add {name}", planner(partial(external_members.join, name=name, host=host)), edit
+    )
 
 
 def with_member(
@@ -71,7 +88,12 @@ def remove(name: str) -> Change:
             return file.text  # an interrupted run has removed it from the file already
         return remove_member(file.text, name, **file.place)
 
-    return Change(f"member remove {name}", edit=edit, waived=frozenset({ABSENT}))
+    return Change(
+        f"member remove {name}",
+        planner(partial(external_members.leave, name=name)),
+        edit,
+        waived=frozenset({ABSENT}),
+    )
 
 
 def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
@@ -86,7 +108,12 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
             text = set_member(text, name, "retire", old, **file.place)
         return set_host(text, name, host, **file.place) if host else text
 
-    return Change(f"member replace {name}", edit=edit, waived=waived)
+    def record(context: LockedContext) -> None:
+        if not context.wanted.has_hosts:
+            external_members.note_replaced(context, name)
+
+    plan = planner(partial(external_members.substitute, name=name, host=host))
+    return Change(f"member replace {name}", plan, edit, record=record, waived=waived)
 
 
 async def id_to_replace(name: str, file: CurrentFile, host: str | None) -> str:
@@ -130,10 +157,103 @@ async def require_host(name: str, context: ClusterContext) -> None:
         ) from None
 
 
-def move(name: str, host: str) -> Change:
-    """Give a running member another address: first in the member list, then by a restart."""
+def move(name: str, place: str) -> Change:
+    """Give a running member another address: first in the member list, then by a restart. `place`
+    is a host or a peer URL."""
 
     async def edit(file: CurrentFile) -> str:
+        host, port = host_and_port(place)
+        is_known = name in file.wanted.names
+        if port is not None and is_known and port not in peer_ports(file.wanted.member(name)):
+            raise SpecError(
+                f"`member update` only changes the host of a member, but {place} has another port too.",
+                remedy=Remedy(
+                    f"Write `peer-port: {port}` for {name} in {file.path}, and run:",
+                    Command("apply"),
+                ),
+            )
         return move_member(file.text, name, host, **file.place)
 
-    return Change(f"member update {name}", edit=edit)
+    plan = planner(partial(external_members.move, name=name, host=place))
+    return Change(f"member update {name}", plan, edit)
+
+
+DEFAULT_PEER_PORT = 2380
+
+
+def name_of(name: str, chosen: SelectedCluster) -> str:
+    """The name of the member if `name` is its ID, as etcdctl prints it. Otherwise `name` itself."""
+    identity = StateFolder(chosen.state).identity()
+    if name in chosen.wanted.names or identity is None:
+        return name
+    return identity.name_of(name)
+
+
+def host_and_port(place: str) -> tuple[str, int | None]:
+    """Split HOST, which is a name, an address or a peer URL. Only URLs have a port."""
+    if "://" not in place:
+        return place, None
+    try:
+        url = MemberUrl.parse(place)
+    except ValueError as error:
+        raise SpecError(f"{place} is not a peer URL.", why=f"{error}.") from error
+    return url.host, url.port
+
+
+def peer_ports(member: MemberSpec) -> set[int]:
+    return {MemberUrl.parse(url).port for url in member.advertise_peer_urls}
+
+
+def is_address_or_domain(text: str) -> bool:
+    return "." in text or ":" in text
+
+
+def name_on(place: str, wanted: ClusterSpec) -> str:
+    """The name of the member on this host, which an interrupted run may have added; else the next
+    free one."""
+    from etcdpilot.workflows.migrating import next_name
+
+    host, _ = host_and_port(place)
+    there = (member.name for member in wanted.members if member.host == host)
+    return next(there, None) or next_name(wanted.names)
+
+
+def promote() -> Change:
+    return Change("member promote", planner(external_members.promote))
+
+
+def planner(without_hosts: Planner) -> Planner:
+    """The plan follows from the edited cluster file. An external cluster has no members in it."""
+
+    async def plan(context: ClusterContext) -> Plan:
+        return await (operations.plan if context.wanted.has_hosts else without_hosts)(context)
+
+    return plan
+
+
+def newcomer(
+    wanted: ClusterSpec, name: str, place: str | None
+) -> tuple[str, str | None, int | None]:
+    """Name, host and peer port, from what the user has typed: the name may be an address, and the
+    place a peer URL."""
+    is_new = place is None and name not in wanted.names
+    if is_new and wanted.abilities.needs_host and is_address_or_domain(name):
+        place, name = name, name_on(name, wanted)
+    if place is None:
+        return name, None, None
+    host, port = host_and_port(place)
+    return name, host, None if port == DEFAULT_PEER_PORT else port
+
+
+def cluster_with(
+    chosen: SelectedCluster,
+    name: str,
+    host: str | None,
+    client_port: int | None,
+    peer_port: int | None,
+) -> ClusterSpec:
+    """The cluster as it will be with the new member. Nothing is written."""
+    file = CurrentFile(
+        chosen.file, read_text(chosen.file), chosen.wanted, StateFolder(chosen.state)
+    )
+    return opening.interpret(with_member(file, name, host, client_port, peer_port), file.path)[0]

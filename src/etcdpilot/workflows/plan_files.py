@@ -1,23 +1,39 @@
-"""The files of this machine that decide what the steps of a plan do, besides their own text.
+"""Makes plans to look at, saves them in files, and reads them again.
 
-A saved plan is approved together with these files, as they were when it was made. Files with
-passwords are not among them: others could guess a password with its digest.
+A saved plan is approved together with the files of this machine that decide what its steps do, as
+they were when it was made. Files with passwords are not among them: others could guess a password
+with its digest.
 """
 
 from __future__ import annotations
 
 import hashlib
+import json
+import shlex
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.files.permissions import require_trusted
+from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import Archive, Directory
-from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.errors import SpecError, StalePlanError
+from etcdpilot.model.plans import Plan
+from etcdpilot.model.saved_plans import change_in, files_in, plan_from_document, plan_to_document
 from etcdpilot.releases.local_binaries import PROGRAMS
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows import opening
+from etcdpilot.workflows.execute import Change
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.cluster import ClusterSpec
+
+    pass
+    from etcdpilot.model.upkeep_policy import AutomaticChange
 
 
 def digests_of_files(file: Path, wanted: ClusterSpec) -> dict[str, str]:
@@ -60,3 +76,86 @@ def require_same_files(then: Mapping[str, str], now: Mapping[str, str]) -> None:
                 why=f"Since it was made, {title} has changed.",
                 remedy=Remedy("Create a new plan and check it:", Command("plan --out plan.json")),
             )
+
+
+async def make_plan(chosen: SelectedCluster, *, is_saved: bool) -> Plan:
+    """Plan without the lock. A saved plan of a new cluster relies on its token, so that is
+    recorded. The plan cannot carry it: a discovery token is a secret."""
+    from etcdpilot.workflows import opening, operations
+    from etcdpilot.workflows.unfinished import require_allowed
+
+    async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+        await require_allowed(context, "apply")
+        found = await operations.plan(context)
+        if is_saved and not context.identity.formed:
+            opening.keep_assumed(context, "plan --out")
+        return found
+
+
+def save_plan(path: Path, found: Plan, files: Mapping[str, str]) -> None:
+    """Only the owner can read the file: it has no secrets, but many details about the hosts."""
+    text = json.dumps(plan_to_document(found, files=files), indent=1) + "\n"
+    try:
+        write_private(path, text.encode())
+    except OSError as error:
+        raise SpecError(f"{path} cannot be written.", why=f"{error.strerror}.") from error
+
+
+def read_plan(path: Path) -> SavedPlan:
+    try:
+        require_trusted(path, "The plan", there=True)
+        document = json.loads(path.read_bytes())
+        return SavedPlan(plan_from_document(document), change_in(document), files_in(document))
+    except OSError as error:
+        raise SpecError(f"{path} cannot be read.", why=f"{error.strerror}.") from error
+    except ValueError as error:
+        if path.suffix in (".yaml", ".yml"):
+            raise SpecError(
+                f"{path} is not a saved plan.",
+                remedy=f"To apply a cluster file:\n    etcdpilot apply -f {shlex.quote(str(path))}",
+            ) from error
+        again = "Write one with this version of etcdpilot:\n    etcdpilot plan --out plan.json"
+        raise SpecError(
+            f"{path} is not a plan that can be carried out.", why=f"{error}.", remedy=again
+        ) from error
+
+
+@dataclass(frozen=True, slots=True)
+class SavedPlan:
+    """`proposed`: the change, if `upkeep run` has saved it. `files`: digests by title."""
+
+    plan: Plan
+    proposed: AutomaticChange | None
+    files: dict[str, str]
+
+
+def applying(chosen: SelectedCluster, saved: SavedPlan | None, waived: frozenset[str]) -> Change:
+    """The change of `apply`. With a saved plan, exactly that one is carried out."""
+    from etcdpilot.workflows.execute import Change, Origin
+
+    if saved is None:
+        return Change("apply", waived=waived)
+    if saved.files:
+        require_same_files(saved.files, digests_of_files(chosen.file, chosen.wanted))
+    # Plans of later releases name the cluster file.
+    origin = Origin.USER if saved.files else Origin.FIRST_RELEASE
+    return Change("apply", expected=saved.plan, origin=origin, waived=waived)
+
+
+@contextmanager
+def applying_proposal(
+    chosen: SelectedCluster, plan: Plan, proposed: AutomaticChange
+) -> Iterator[Change]:
+    """The change that `upkeep run` has proposed. The proposal is dropped when the block ends."""
+    from etcdpilot.state.upkeep import drop_proposal
+    from etcdpilot.workflows.upkeep.unattended import change_for
+
+    try:
+        yield replace(change_for(proposed), expected=plan)
+    except StalePlanError as error:
+        hosts = {each.name: each.host for each in opening.read_file(chosen.file)[0].members}
+        error.advice = Remedy("To see what is proposed now:", Command("upkeep run"))
+        if proposed.host and hosts.get(proposed.member) == proposed.host:
+            error.advice = Remedy("This change was begun already. To finish it:", Command("apply"))
+        raise
+    drop_proposal(StateFolder(chosen.state), proposed.key)

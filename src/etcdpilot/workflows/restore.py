@@ -8,19 +8,23 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.observing.restoring import Terms, judged_source
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import RESTORE
 from etcdpilot.state.restores import begun, keep_fetched, note_restore, unfinished
 from etcdpilot.workflows import recovering
-from etcdpilot.workflows.execute import Agreement, Change, Goal, Planner
+from etcdpilot.workflows.execute import Agreement, Change, Goal, Planner, execute
 from etcdpilot.workflows.recovering import RestoreOptions
 from etcdpilot.workflows.revisions import present_floor
 
 if TYPE_CHECKING:
     from etcdpilot.applying.survivors import SurvivorCollector
+    from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.plans import Plan
     from etcdpilot.model.restoring import Restore, RestoreSource
     from etcdpilot.model.survivors import Survivor
-    from etcdpilot.state.directory import StateFolder
+    from etcdpilot.workflows.execute import Dialog
     from etcdpilot.workflows.opening import ClusterContext, LockedContext
+    from etcdpilot.workflows.selected import SelectedCluster
 
 RECOVER_QUORUM = "recover quorum"
 
@@ -159,3 +163,38 @@ def change_of(
         goal=Goal.KEEP_HEALTHY,
         agreement=Agreement.GOAL,
     )
+
+
+def terms_for(
+    source: Path | None,
+    manifest: Manifest | None,
+    *,
+    without_checksum: bool = False,
+    of_another: bool = False,
+) -> Terms:
+    """`source`: the state directory of the cluster that the snapshot should be of."""
+    clusters = recovering.clusters_of(StateFolder(source)) if source else ()
+    return Terms(clusters, manifest, without_checksum, of_another)
+
+
+def restoring(root: Path, snapshot: SnapshotFile | None, options: RestoreOptions) -> Change:
+    if snapshot is None:
+        options = continued(options, StateFolder(root))
+    return SnapshotRestore(snapshot, options).change
+
+
+def completed_restore(root: Path) -> Restore | None:
+    """The last restore or recovery, unless it is unfinished."""
+    last = StateFolder(root).read(RESTORE)
+    return last if last is not None and last.done else None
+
+
+async def recover_quorum(chosen: SelectedCluster, recovery: QuorumRecovery, dialog: Dialog) -> None:
+    """A recovery that has stopped the old cluster keeps the options that it began with."""
+    state = StateFolder(chosen.state)
+    if begun(state):
+        recovery.options = continued(recovery.options, state)
+    try:
+        await execute(chosen.file, chosen.state, recovery.change, dialog)
+    finally:
+        recovery.discard_copies()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from functools import partial
 
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.upkeep import DefragmentMember
@@ -11,11 +11,9 @@ from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs
 from etcdpilot.workflows import opening
+from etcdpilot.workflows.execute import Change, Goal
 from etcdpilot.workflows.opening import ClusterContext
-
-if TYPE_CHECKING:
-    pass
-
+from etcdpilot.workflows.rolling import require_members
 
 KEPT_REVISIONS = 1000  # of the history, when a full database is compacted
 
@@ -37,3 +35,15 @@ async def make_room(
     """The plan that repairs a cluster that is read-only because its database is full."""
     inputs = await opening.look(context, remember_identity(context.identity))
     return nospace_plan(inputs, keep, up_to, prove=prove)
+
+
+def defragmentation(worth: Worth, only: frozenset[str]) -> Change:
+    async def plan(context: ClusterContext) -> Plan:
+        require_members(context, only)
+        return await defragment(context, worth, only)
+
+    return Change("defrag", plan=plan, goal=Goal.KEEP_HEALTHY)
+
+
+def nospace_recovery(keep: int) -> Change:
+    return Change("recover nospace", plan=partial(make_room, keep=keep), goal=Goal.KEEP_HEALTHY)

@@ -5,15 +5,19 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.glance import worst_at_a_glance
 from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.backups import interval_of
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.status import Backups, Status
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.observing.status import look_at_status
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
 from etcdpilot.workflows.external import open_members
@@ -21,6 +25,7 @@ from etcdpilot.workflows.returned import answering_on_left_hosts
 
 if TYPE_CHECKING:
     from etcdpilot.model.health import Health
+    from etcdpilot.model.rotation import Rotation
     from etcdpilot.workflows.opening import ClusterContext
 
 
@@ -79,3 +84,19 @@ async def health_of_external_cluster(config: ClientConfig) -> Health:
 
     async with open_members(config) as (_, connection):
         return await prove(connection, nonce=secrets.token_hex(8))
+
+
+@dataclass(frozen=True, slots=True)
+class UnfinishedWork:
+    """What `status` reminds the user of."""
+
+    destruction: bool = False
+    rotation: Rotation | None = None
+
+
+def unfinished_work(root: Path) -> UnfinishedWork:
+    state = StateFolder(root)
+    try:
+        return UnfinishedWork(state.is_being_destroyed, state.rotation())
+    except SpecError:  # a damaged record: `pki status` and `doctor` report it
+        return UnfinishedWork()

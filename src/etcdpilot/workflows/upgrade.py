@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -126,3 +127,29 @@ def seen_from(folder: str, directory: str) -> str:
         return directory
     path = os.path.abspath(directory)  # noqa: PTH100 - links stay as they were typed
     return os.path.relpath(path, folder) if os.path.commonpath((path, folder)) == folder else path
+
+
+def complete_release(text: str, wanted: ClusterSpec, directory: str | None) -> str:
+    """The release itself, or for `3.6` the one in `directory`, or the newest one that is known.
+    Raises SpecError for anything else."""
+    from etcdpilot.model.releases import NEWEST, RECOMMENDED
+    from etcdpilot.releases.local_binaries import named
+
+    if re.fullmatch(r"\d+\.\d+\.\d+", text):
+        return text
+    lines = {f"{major}.{minor}": newest for (major, minor), newest in RECOMMENDED.items()}
+    found = lines.get(text)
+    if found is None:
+        newest = (Command("upgrade {}", each) for each in sorted(NEWEST))
+        raise SpecError(
+            f"{text!r} is not a known release of etcd." if text else "Name the release to install.",
+            why=f"The cluster file of {wanted.name} has etcd {wanted.version}."
+            if wanted.version
+            else "",
+            remedy=Remedy("These are the newest releases:", *newest),
+        )
+    if directory is not None and (there := named(directory).version).line == found.line:
+        return str(there)
+    if wanted.version is not None and wanted.version.line == found.line:
+        return str(max(found, wanted.version))
+    return str(found)

@@ -4,29 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
-from etcdpilot.cli.backup.prune import prune_store
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import BackupLocation, find_where, with_target
-from etcdpilot.console.selecting import (
-    with_file,
-    with_output,
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
 )
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command, Remedy
 
-if TYPE_CHECKING:
-    pass
-
 
 @click.command()
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @with_target
 @click.option(
     "--prune",
@@ -34,16 +31,16 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Afterwards delete old backups, as `backup.keep` in the cluster file says.",
 )
-def collect(
-    file: str | None, state: str | None, output: str, url: str | None, pruning: bool
-) -> None:
+def collect(call: Invocation, url: str | None, pruning: bool) -> None:
     """Fetch the snapshots that members take with `backup schedule --on-members`, verify them, and
     store them. Exits with 1 if one cannot be stored."""
-    where = find_where(file, state, url, needs_hosts=True)
-    kept, failed = asyncio.run(collect_all(where, quiet=output == "json"))
+    from etcdpilot.workflows.backups import prune_store
+
+    where = find_where(call.file, call.state, url, needs_hosts=True)
+    kept, failed = asyncio.run(collect_all(where, quiet=call.wants_json))
     if pruning:
-        asyncio.run(prune_store(where, None, yes=True))
-    if output == "json":
+        asyncio.run(prune_store(where.chosen, where.store))
+    if call.wants_json:
         wrong = [{"member": each.member, "name": each.name, "why": each.why} for each in failed]
         click.echo(
             documents.dump({"kept": [views.saved_document(each) for each in kept], "failed": wrong})
@@ -62,7 +59,6 @@ def collect(
 async def collect_all(where: BackupLocation, *, quiet: bool) -> tuple[list[Any], list[Any]]:
     from etcdpilot.backups.saving import Saved
     from etcdpilot.workflows import backup_schedule, opening
-    from etcdpilot.workflows.backups import note_verified
 
     kept: list[Any] = []
     failed: list[Any] = []
@@ -71,7 +67,6 @@ async def collect_all(where: BackupLocation, *, quiet: bool) -> tuple[list[Any],
         async for each in backup_schedule.collect(context, where.store):
             if isinstance(each, Saved):
                 kept.append(each)
-                note_verified(chosen.state, each.manifest, each.where)
                 text = views.saved_text(each)
             else:
                 failed.append(each)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from typing import TYPE_CHECKING
 
 import click
 
@@ -15,40 +14,38 @@ from etcdpilot.console.backup_stores import (
     with_store,
 )
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.selecting import with_file, with_output
-
-if TYPE_CHECKING:
-    pass
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 
 
 @click.command()
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @with_store
 @click.argument("before", metavar="FILE|NAME", shell_complete=complete_backups)
 @click.argument("after", metavar="FILE|NAME|latest", shell_complete=complete_backups)
 @click.option("--prefix", default="", help="Only keys with this prefix.")
 @click.option("--exit-code", is_flag=True, help="Exit with 1 if they differ.")
 def diff(
-    file: str | None,
-    state: str | None,
-    output: str,
-    url: str | None,
-    before: str,
-    after: str,
-    prefix: str,
-    exit_code: bool,
+    call: Invocation, url: str | None, before: str, after: str, prefix: str, exit_code: bool
 ) -> None:
     """Show what differs between two snapshots, key by key: added +, removed -, changed ~."""
-    finder = Finder(file, state, url)
-    changed = asyncio.run(show_diff(finder, before, after, prefix.encode(), output))
+    finder = Finder(call.file, call.state, url)
+    changed = asyncio.run(
+        show_diff(finder, before, after, prefix.encode(), as_json=call.wants_json)
+    )
     sys.exit(1 if exit_code and changed else 0)
 
 
-async def show_diff(finder: Finder, before: str, after: str, prefix: bytes, output: str) -> bool:
+async def show_diff(
+    finder: Finder, before: str, after: str, prefix: bytes, *, as_json: bool
+) -> bool:
     async with finder.snapshot(before) as (one, _), finder.snapshot(after) as (other, _):
         with opened_snapshot(one) as older, opened_snapshot(other) as newer:
             found = views.Difference(older, newer, prefix)
-            for line in found.json() if output == "json" else found.lines():
+            for line in found.json() if as_json else found.lines():
                 click.echo(line)
             return found.any

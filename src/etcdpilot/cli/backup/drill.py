@@ -15,20 +15,27 @@ from etcdpilot.console.backup_stores import (
     Finder,
     with_store,
 )
-from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
+from etcdpilot.console.documents import fields_of
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import clean, mark, plural
 from etcdpilot.libs.snapshot.values import (
     Manifest,
 )
 from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.recovering import Drilled
 
 
 @click.command()
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @with_store
 @click.argument("name", metavar="[FILE|NAME|latest]", default="latest")
 @click.option(
@@ -43,25 +50,12 @@ if TYPE_CHECKING:
     type=click.IntRange(1, 7),
     help="Number of members of the temporary cluster.",
 )
-def drill(
-    file: str | None,
-    state: str | None,
-    output: str,
-    url: str | None,
-    name: str,
-    etcd: str | None,
-    members: int,
-) -> None:
+def drill(call: Invocation, url: str | None, name: str, etcd: str | None, members: int) -> None:
     """Restore a backup into a temporary cluster on this machine, and compare every key with the
     backup. Exits with 1 if keys differ."""
-    sys.exit(drill_backup(Finder(file, state, url), name, etcd, members, output))
-
-
-def drill_backup(finder: Finder, name: str, etcd: str | None, members: int, output: str) -> int:
-    """Returns the exit code: 0 if the restored cluster has the same data as the snapshot."""
-    found, at = asyncio.run(run_drill(finder, name, etcd, members))
-    click.echo(documents.dump(as_document(found, at)) if output == "json" else as_text(found))
-    return 0 if found.holds else 1
+    found, at = asyncio.run(run_drill(Finder(call.file, call.state, url), name, etcd, members))
+    click.echo(documents.dump(as_document(found, at)) if call.wants_json else as_text(found))
+    sys.exit(0 if found.holds else 1)
 
 
 async def run_drill(
@@ -95,7 +89,7 @@ async def record_success(finder: Finder, path: Path, manifest: Manifest) -> None
     from etcdpilot.backups.catalogue import manifest_bytes, manifest_path, mark_proved
     from etcdpilot.backups.interface import StoreFailed
     from etcdpilot.files.writing import write_private
-    from etcdpilot.workflows.backups import note_verified
+    from etcdpilot.workflows.backups import record_verdict
 
     if manifest_path(path).exists():
         try:
@@ -111,8 +105,7 @@ async def record_success(finder: Finder, path: Path, manifest: Manifest) -> None
             await mark_proved(where.store, manifest)
         except StoreFailed as error:  # such as a store that can only be read
             click.echo(f"! The result was not recorded in {where.store.url}: {error.why}", err=True)
-        place = f"{where.store.url}/{manifest.snapshot_name}"
-        note_verified(where.chosen.state, manifest, place)
+        record_verdict(where.chosen.state, where.store, manifest, sound=True)
 
 
 def as_document(found: Drilled, at: datetime) -> dict[str, object]:
@@ -121,10 +114,7 @@ def as_document(found: Drilled, at: datetime) -> dict[str, object]:
         "holds": found.holds,
         "etcd": found.etcd,
         "seconds": round(found.seconds, 3),
-        "keys": found.found.keys,
-        "leases": found.found.leases,
-        "users": found.found.users,
-        "differences": list(found.found.differences),
+        **fields_of(found.found, "keys", "leases", "users", "differences"),
         "at": at.isoformat(),
     }
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 import click
 
@@ -14,18 +13,19 @@ from etcdpilot.console.backup_stores import (
     other_folder,
     with_store,
 )
-from etcdpilot.console.selecting import with_file, with_output
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.suggestions import say
-
-if TYPE_CHECKING:
-    pass
 
 
 @click.command(name="list")
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @with_store
-def list_(file: str | None, state: str | None, output: str, url: str | None) -> None:
+def list_(call: Invocation, url: str | None) -> None:
     """List the cluster's backups from old to new, and incomplete ones.
 
     The list also includes the backups in the state directory. Commands such as `upgrade` save a
@@ -35,11 +35,11 @@ def list_(file: str | None, state: str | None, output: str, url: str | None) -> 
     from etcdpilot.backups.checking import backups
     from etcdpilot.backups.opening import open_store
 
-    where = find_where(file, state, url)
+    where = find_where(call.file, call.state, url)
     stored = asyncio.run(backups(where.store, where.cluster))
     folder = None if url else other_folder(where)
     others = asyncio.run(backups(open_store(str(folder)), where.cluster)).backups if folder else ()
-    if output == "json":
+    if call.wants_json:
         click.echo(
             documents.dump(views.backups_document(stored) | views.others_document(others, folder))
         )

@@ -8,21 +8,25 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.backup.prune import prune_store
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import (
     find_where,
     with_target,
 )
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened, with_endpoints
+from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.selecting import SelectedCluster, with_file, with_output
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.schedules import note_scheduled_run
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
@@ -30,9 +34,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@with_file
-@with_output
-@with_endpoints
+@shared(FILE, OUTPUT, ENDPOINTS)
 @with_target
 @click.argument(
     "target", metavar="[FILE]", required=False, type=click.Path(dir_okay=False, path_type=Path)
@@ -49,36 +51,35 @@ if TYPE_CHECKING:
     help="Save it as a schedule does: the cluster file's `keep` applies to it, and old backups are deleted afterwards.",
 )
 def save(
-    file: str | None,
-    state: str | None,
-    output: str,
-    external: ExternalCluster,
-    url: str | None,
-    target: Path | None,
-    member: str | None,
-    scheduled: bool,
+    call: Invocation, url: str | None, target: Path | None, member: str | None, scheduled: bool
 ) -> None:
     """Take a backup from the healthiest member and verify it: checksum, structure, and the member's
     own hash of keys. If the database is above 32 MiB, a sample of keys is compared instead of the
     hash, which would delay writes."""
-    chosen = choose_cluster(file, state, external)
-    place = target or store_for(chosen, file, state, url)
-    saved = asyncio.run(take_backup(chosen, external, place, member, scheduled=scheduled))
+    from etcdpilot.workflows.backups import prune_store, take_backup
+
+    chosen = call.choose_cluster()
+    place = target or store_for(chosen, call.file, call.state, url)
+
+    async def take() -> Saved:
+        async with opened(chosen, call.external) as context:
+            return await take_backup(
+                context, place, member or "", chosen.state, scheduled=scheduled
+            )
+
+    saved = asyncio.run(take())
     click.echo(
-        documents.dump(views.saved_document(saved)) if output == "json" else views.saved_text(saved)
+        documents.dump(views.saved_document(saved)) if call.wants_json else views.saved_text(saved)
     )
     for warning in saved.warnings:
         click.echo(f"! {warning}", err=True)
-    if scheduled and chosen.state is not None:
-        note_scheduled_run(StateFolder(chosen.state))
-        if target is not None:
-            return
-        where = find_where(file, state, url)
+    if scheduled and chosen.state is not None and target is None:
+        where = find_where(call.file, call.state, url)
         settings = where.chosen.wanted.backup
         if settings is None or settings.keep is None:
             return
-        _, gone = asyncio.run(prune_store(where, None, yes=True))
-        if output != "json":
+        _, gone = asyncio.run(prune_store(where.chosen, where.store))
+        if not call.wants_json:
             click.echo(
                 "\n".join(f"  deleted  {clean(manifest.name)}" for manifest in gone)
                 or "  no old backups to delete"
@@ -99,25 +100,3 @@ def store_for(
             remedy=Remedy("Add the name:", Command("backup save FILE")),
         )
     return open_store(url)
-
-
-async def take_backup(
-    chosen: SelectedCluster | ExternalCluster,
-    external: ExternalCluster,
-    place: Path | SnapshotStore,
-    member: str | None,
-    *,
-    scheduled: bool,
-) -> Saved:
-    from etcdpilot.workflows.backups import note_verified, save
-
-    async with opened(chosen, external) as context:
-        endpoints = context.connection.endpoints
-        if member is not None and member not in endpoints:
-            raise SpecError(
-                f"There is no member {member}.", remedy=f"Members: {', '.join(endpoints)}."
-            )
-        saved = await save(context, place, member or "", scheduled=scheduled)
-        if chosen.state is not None:
-            note_verified(chosen.state, saved.manifest, saved.where)
-        return saved

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 import click
 
@@ -14,15 +13,16 @@ from etcdpilot.console.backup_stores import (
     with_store,
 )
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.selecting import with_file, with_output
-
-if TYPE_CHECKING:
-    pass
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 
 
 @click.command()
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @with_store
 @click.argument("name", metavar="FILE|NAME|latest", shell_complete=complete_backups)
 @click.option("--prefix", default="", help="Only keys with this prefix.")
@@ -39,9 +39,7 @@ if TYPE_CHECKING:
 @click.option("--revision", "at", default=None, type=int, help="Show the keys as of this revision.")
 @click.option("--limit", default=None, type=click.IntRange(1), help="Maximum number of keys.")
 def show(
-    file: str | None,
-    state: str | None,
-    output: str,
+    call: Invocation,
     url: str | None,
     name: str,
     prefix: str,
@@ -62,15 +60,17 @@ def show(
         at,
         limit,
     )
-    asyncio.run(show_snapshot(Finder(file, state, url), name, view, output))
+    asyncio.run(
+        show_snapshot(Finder(call.file, call.state, url), name, view, as_json=call.wants_json)
+    )
 
 
-async def show_snapshot(finder: Finder, name: str, wanted: views.Wanted, output: str) -> None:
+async def show_snapshot(finder: Finder, name: str, wanted: views.Wanted, *, as_json: bool) -> None:
     async with finder.snapshot(name) as (path, recorded):
         with opened_snapshot(path) as database:
             lines = (
                 views.snapshot_json(database, wanted)
-                if output == "json"
+                if as_json
                 else views.snapshot_lines(database, wanted, recorded.manifest)
             )
             for line in lines:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -13,28 +11,28 @@ from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import (
     Finder,
+    is_path,
     with_store,
 )
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
-from etcdpilot.console.selecting import with_file, with_output
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.libs.snapshot.values import (
     Expected,
     Fault,
     FaultKind,
-    Manifest,
     Verdict,
 )
 from etcdpilot.model.errors import SpecError
-from etcdpilot.state.directory import StateFolder
-
-if TYPE_CHECKING:
-    pass
 
 
 @click.command()
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @with_store
 @click.argument("names", metavar="[FILE|NAME|latest]...", nargs=-1, shell_complete=complete_backups)
 @click.option(
@@ -48,22 +46,16 @@ if TYPE_CHECKING:
     help="Expected cluster ID, in hex. A snapshot of another cluster is an error.",
 )
 def verify(
-    file: str | None,
-    state: str | None,
-    output: str,
-    url: str | None,
-    names: tuple[str, ...],
-    live: bool,
-    cluster_id: str | None,
+    call: Invocation, url: str | None, names: tuple[str, ...], live: bool, cluster_id: str | None
 ) -> None:
     """Verify snapshots. This does not need etcd. Without a name, all backups of the cluster are
     verified. Exits with 1 if one is damaged."""
     expected = Expected(cluster_id=parse_cluster_id(cluster_id))
-    finder = Finder(file, state, url)
+    finder = Finder(call.file, call.state, url)
     found = asyncio.run(verify_all(finder, names, expected, live=live))
     click.echo(
         documents.dump([views.verdict_document(*each) for each in found])
-        if output == "json"
+        if call.wants_json
         else "\n".join(views.verdict_text(*each) for each in found)
     )
     sys.exit(0 if found and all(verdict.sound for _, verdict in found) else 1)
@@ -91,34 +83,22 @@ async def verify_one(finder: Finder, name: str, expected: Expected, *, live: boo
     from dataclasses import replace
 
     from etcdpilot.backups.checking import judge, judge_against_cluster
+    from etcdpilot.workflows.backups import record_verdict
 
     async with finder.snapshot(name) as (path, recorded):
         wanted = replace(expected, manifest=recorded.manifest)
         if not live:
             verdict = await judge(path, wanted)
-            record_verdict(finder, path, recorded.manifest, verdict)
+            if recorded.manifest is not None and not is_path(name):
+                where = finder.where
+                record_verdict(
+                    where.chosen.state, where.store, recorded.manifest, sound=verdict.sound
+                )
             return verdict
         options = ExternalCluster()
         chosen = choose_cluster(finder.file, finder.state, options)
         async with opened(chosen, options) as context:
             return await judge_against_cluster(path, context.connection, wanted)
-
-
-def record_verdict(finder: Finder, path: Path, manifest: Manifest | None, verdict: Verdict) -> None:
-    """Record the result for `status`: the backup is the newest verified one, or it does not count
-    as verified any more."""
-    from etcdpilot.backups.catalogue import manifest_path
-    from etcdpilot.state.last_backup import forget_backup
-    from etcdpilot.workflows.backups import note_verified
-
-    if manifest is None or manifest_path(path).exists():
-        return  # a file, not a backup in the store
-    chosen = finder.where.chosen
-    if verdict.sound:
-        where = f"{finder.where.store.url}/{manifest.snapshot_name}"
-        note_verified(chosen.state, manifest, where)
-    else:
-        forget_backup(StateFolder(chosen.state), manifest.name)
 
 
 def parse_cluster_id(text: str | None) -> int | None:

@@ -8,7 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.selecting import select_cluster, with_file, with_output
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.text import clean, columns, mark, more_about, size
 
 if TYPE_CHECKING:
@@ -26,9 +31,8 @@ LOADS = ("small", "medium", "large")
     show_default=True,
     help="What the cluster is meant for: up to 200, 1000 or 10,000 requests per second.",
 )
-@with_file
-@with_output
-def hosts(file: str | None, state: str | None, output: str, load: str) -> None:
+@shared(FILE, OUTPUT)
+def hosts(call: Invocation, load: str) -> None:
     """Check whether hosts are good enough for etcd.
 
     Measures processors, memory, disks, clocks and the network between all hosts of the cluster
@@ -39,14 +43,14 @@ def hosts(file: str | None, state: str | None, output: str, load: str) -> None:
     from etcdpilot.workflows.check_hosts import check_hosts
     from etcdpilot.workflows.opening import open_cluster
 
-    chosen = select_cluster(file, state)
+    chosen = call.select_cluster()
 
     async def run() -> HostReport:
         async with open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
             return await check_hosts(context, Load(load))
 
     report = asyncio.run(run())
-    click.echo(as_json(report) if output == "json" else as_text(report))
+    click.echo(as_json(report) if call.wants_json else as_text(report))
     sys.exit(1 if report.is_bad else 0)
 
 

@@ -8,8 +8,14 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened, with_endpoints
-from etcdpilot.console.selecting import with_file, with_output
+from etcdpilot.console.endpoints import opened
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.text import clean, columns, mark, size
 
 if TYPE_CHECKING:
@@ -36,18 +42,8 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Measure even if other clients write much, and even if writes become slow.",
 )
-@with_file
-@with_endpoints
-@with_output
-def perf(
-    file: str | None,
-    state: str | None,
-    external: ExternalCluster,
-    output: str,
-    load: str,
-    seconds: int,
-    busy: bool,
-) -> None:
+@shared(FILE, ENDPOINTS, OUTPUT)
+def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     """Measure how fast a cluster writes keys, reads them, and sends events to watches.
 
     Like `etcdctl check perf`, with percentiles. Does not begin if other clients write much, and
@@ -58,15 +54,15 @@ def perf(
     from etcdpilot.model.performance import RATES
     from etcdpilot.workflows.performance import measure_performance
 
-    chosen = choose_cluster(file, state, external)
+    chosen = call.choose_cluster()
 
     async def run() -> Performance:
-        async with opened(chosen, external) as context:
+        async with opened(chosen, call.external) as context:
             client = context.connection.client()
             return await measure_performance(client, RATES[Load(load)], seconds, may_disturb=busy)
 
     found = asyncio.run(run())
-    click.echo(as_json(found) if output == "json" else as_text(found, load))
+    click.echo(as_json(found) if call.wants_json else as_text(found, load))
     sys.exit(1 if found.problems else 0)
 
 

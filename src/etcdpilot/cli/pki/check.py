@@ -11,7 +11,12 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.selecting import with_output
+from etcdpilot.console.documents import fields_of
+from etcdpilot.console.invocation import (
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.text import clean
 
 if TYPE_CHECKING:
@@ -59,9 +64,9 @@ if TYPE_CHECKING:
     "--cert", type=click.Path(path_type=Path), help="The client certificate for --connect."
 )
 @click.option("--cert-key", type=click.Path(path_type=Path), help="The key of --cert.")
-@with_output
+@shared(OUTPUT)
 def check(
-    output: str,
+    call: Invocation,
     files: tuple[Path, ...],
     trusted: Path | None,
     key: Path | None,
@@ -81,7 +86,7 @@ def check(
     handshakes = asyncio.run(connect_to_servers(urls, trusted, cert, cert_key)) if urls else []
     if not checked and not handshakes:
         raise click.UsageError("Missing argument: certificate files, or --connect URL.")
-    click.echo(as_json(checked, handshakes) if output == "json" else as_text(checked, handshakes))
+    click.echo(as_json(checked, handshakes) if call.wants_json else as_text(checked, handshakes))
     if any(each.is_due for each in checked) or not all(each.accepted for each in handshakes):
         sys.exit(1)
 
@@ -152,13 +157,9 @@ def file_document(checked: CheckedFile) -> dict[str, Any]:
             {
                 "subject": name_text(facts.subject),
                 "issuer": name_text(facts.issuer),
-                "hosts": list(facts.hosts),
-                "is_ca": facts.is_ca,
-                "extended_usages": list(facts.extended_usages),
+                **fields_of(facts, "hosts", "is_ca", "extended_usages"),
                 "key": f"{facts.key_algorithm}-{facts.key_size}",
-                "not_before": facts.not_before.isoformat(),
-                "not_after": facts.not_after.isoformat(),
-                "fingerprint": facts.fingerprint,
+                **fields_of(facts, "not_before", "not_after", "fingerprint"),
             }
             for facts in checked.certificates
         ],

@@ -11,7 +11,13 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.selecting import select_cluster, with_file, with_output
+from etcdpilot.console.documents import fields_of
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
@@ -28,8 +34,7 @@ PARTS = ("C", "ST", "L", "O", "OU")
 
 @click.command()
 @click.argument("name")
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @click.option(
     "--cn",
     default="",
@@ -67,10 +72,8 @@ PARTS = ("C", "ST", "L", "O", "OU")
 )
 @click.option("--force", is_flag=True, help="Replace files that were not issued by this command.")
 def client(
+    call: Invocation,
     name: str,
-    file: str | None,
-    state: str | None,
-    output: str,
     cn: str,
     without_user: bool,
     out: Path,
@@ -85,9 +88,7 @@ def client(
     Run the command again to renew the files. Files that are replaced keep their owner and mode.
     """
     from etcdpilot.files.writing import find_owner
-    from etcdpilot.observing.clock import SystemClock
     from etcdpilot.pki.client_options import ClientOptions
-    from etcdpilot.state.directory import StateFolder
     from etcdpilot.workflows import certificates
 
     if not NAME.fullmatch(name):
@@ -97,17 +98,15 @@ def client(
         )
     if cn and without_user:
         raise click.UsageError("--cn and --without-user cannot be used together.")
-    chosen = select_cluster(file, state)
+    chosen = call.select_cluster()
     lifetime = timedelta(days=days) if days else None
     belongs_to = find_owner(owner) if owner else None
     options = ClientOptions(
         name, cn, out, tuple(map(part, subject)), lifetime, force, belongs_to, not without_user
     )
-    issued = certificates.issue_client(
-        chosen.wanted, StateFolder(chosen.state), options, SystemClock()
-    )
+    issued = certificates.issue_client(chosen, options)
     click.echo(
-        as_json(issued, options) if output == "json" else as_text(issued, options, chosen.wanted)
+        as_json(issued, options) if call.wants_json else as_text(issued, options, chosen.wanted)
     )
 
 
@@ -151,8 +150,6 @@ def as_json(issued: IssuedClient, options: ClientOptions) -> str:
         "certificate": str(options.certificate),
         "key": str(options.key),
         "ca": str(options.trusted),
-        "not_before": issued.not_before,
-        "not_after": issued.not_after,
-        "fingerprint": issued.fingerprint,
+        **fields_of(issued, "not_before", "not_after", "fingerprint"),
     }
     return json.dumps(document, indent=2)

@@ -4,31 +4,33 @@ from __future__ import annotations
 
 import asyncio
 import json
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.pki.request import PATH, with_present_addresses
-from etcdpilot.console.selecting import select_cluster, with_file, with_output
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.suggestions import completed
 from etcdpilot.console.text import clean
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.reading import is_stream
 from etcdpilot.model.errors import SpecError
-from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.lock import locked
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.certificate_requests import ImportedCertificates
 
+PATH = click.Path(path_type=Path)
+
 
 @click.command("import")
 @click.argument("files", nargs=-1, type=PATH, metavar="[FILE]...")
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @click.option(
     "--ca",
     type=PATH,
@@ -40,12 +42,7 @@ if TYPE_CHECKING:
     help="The same for peer certificates, if another authority signed them.",
 )
 def import_(
-    files: tuple[Path, ...],
-    file: str | None,
-    state: str | None,
-    output: str,
-    ca: Path | None,
-    peer_ca: Path | None,
+    call: Invocation, files: tuple[Path, ...], ca: Path | None, peer_ca: Path | None
 ) -> None:
     """Import certificates that an authority outside etcdpilot signed. If one of them has a problem,
     all of them are rejected.
@@ -53,23 +50,14 @@ def import_(
     FILE contains one or more certificates, and intermediates if there are any. Each certificate is
     assigned to the member that has its key.
     """
-    from etcdpilot.workflows.certificate_requests import import_certificates
+    from etcdpilot.workflows.certificate_requests import import_signed
 
     if not files and ca is None and peer_ca is None:
         raise click.UsageError("Missing argument: signed certificate files, or --ca FILE.")
-    chosen, now = select_cluster(file, state), datetime.now(UTC)
-    texts = [(str(path), read(path)) for path in files]
+    chosen, texts = call.select_cluster(), [(str(path), read(path)) for path in files]
     trusted = [read(path) if path else None for path in (ca, peer_ca)]
-    with locked(StateFolder(chosen.state), "pki import", now) as held:
-        taken = import_certificates(
-            asyncio.run(with_present_addresses(chosen, held)),
-            held,
-            texts,
-            trusted[0],
-            trusted[1],
-            now,
-        )
-    click.echo(import_as_json(taken) if output == "json" else completed(import_as_text(taken)))
+    taken = asyncio.run(import_signed(chosen, texts, trusted[0], trusted[1]))
+    click.echo(import_as_json(taken) if call.wants_json else completed(import_as_text(taken)))
 
 
 def read(path: Path) -> bytes:

@@ -4,58 +4,47 @@ from __future__ import annotations
 
 import asyncio
 import json
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.suggestions import completed
 from etcdpilot.console.text import clean
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.errors import SpecError
-from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.lock import locked
 
 if TYPE_CHECKING:
-    from etcdpilot.model.cluster import ClusterSpec
     from etcdpilot.workflows.certificate_requests import SigningRequest
-
-
-PATH = click.Path(path_type=Path)
 
 
 @click.command()
 @click.argument("names", nargs=-1, metavar="[NAME]...")
-@with_file
-@with_output
-@click.option("--out", type=PATH, metavar="DIR", help="Copy the requests to this directory.")
-def request(
-    names: tuple[str, ...], file: str | None, state: str | None, output: str, out: Path | None
-) -> None:
+@shared(FILE, OUTPUT)
+@click.option(
+    "--out",
+    type=click.Path(path_type=Path),
+    metavar="DIR",
+    help="Copy the requests to this directory.",
+)
+def request(call: Invocation, names: tuple[str, ...], out: Path | None) -> None:
     """Create keys, and certificate requests for an authority outside etcdpilot.
 
     The keys stay in the state directory. NAME is a member that needs new keys and requests, or
     `operator` for etcdpilot's own client certificate.
     """
-    from etcdpilot.workflows.certificate_requests import make_requests
+    from etcdpilot.workflows.certificate_requests import request_certificates
 
-    chosen = select_cluster(file, state)
-    with locked(StateFolder(chosen.state), "pki request", datetime.now(UTC)) as held:
-        made = make_requests(asyncio.run(with_present_addresses(chosen, held)), held, names)
+    made = asyncio.run(request_certificates(call.select_cluster(), names))
     if out is not None:
         made = tuple(copy_request(each, out) for each in made)
-    click.echo(requests_as_json(made) if output == "json" else completed(requests_as_text(made)))
-
-
-async def with_present_addresses(chosen: SelectedCluster, held: LockedState) -> ClusterSpec:
-    """The cluster with the present addresses of its members."""
-    from etcdpilot.workflows import opening
-
-    async with opening.open_cluster(chosen.wanted, held, chosen.warnings) as context:
-        held.keep_assumed()
-        return context.wanted
+    click.echo(requests_as_json(made) if call.wants_json else completed(requests_as_text(made)))
 
 
 def copy_request(made: SigningRequest, folder: Path) -> SigningRequest:

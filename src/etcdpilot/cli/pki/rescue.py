@@ -9,18 +9,20 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.dialog import (
-    Terminal,
-    confirm,
-    confirm_name,
-    confirm_steps,
-    format_of,
+from etcdpilot.console.dialog import Terminal, confirm, confirm_name, confirm_steps
+from etcdpilot.console.invocation import (
+    DIFF,
+    EVENTS,
+    FILE,
+    OUTPUT,
+    YES,
+    Invocation,
+    shared,
 )
-from etcdpilot.console.options import DIFF, EVENTS, YES
-from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.consumer_steps import UpdateConsumer
 from etcdpilot.model.errors import Refused
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans import Plan
@@ -28,14 +30,13 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @click.option(
     "--new-ca",
     is_flag=True,
     help="Create a new authority, because the old one has expired or its key is lost.",
 )
-@YES
+@shared(YES)
 @click.option(
     "--yes-i-mean",
     "meant",
@@ -44,36 +45,26 @@ if TYPE_CHECKING:
     help="Confirm with the name of the cluster. Needed only if the CA keys are lost and the cluster is not local. "
     "Without this option, you are then asked for the name.",
 )
-@EVENTS
-@DIFF
-def rescue(
-    file: str | None,
-    state: str | None,
-    output: str,
-    new_ca: bool,
-    yes: bool,
-    meant: str | None,
-    events: bool,
-) -> None:
+@shared(EVENTS, DIFF)
+def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
     """Bring back a cluster whose certificates have expired. Stops all members, writes new
     certificates and starts the members together. The data is not touched. Then the programs that
     the cluster file lists under `consumers` get new certificates."""
     from etcdpilot.workflows import certificates
     from etcdpilot.workflows.execute import execute
 
-    events = events or output == "json"
-    chosen = select_cluster(file, state)
+    chosen = call.select_cluster()
 
     def ask(context: ClusterContext, plan: Plan) -> None:
         if all(isinstance(each.step, UpdateConsumer) for each in plan.steps):
-            confirm_steps(yes=yes or meant == context.wanted.name)(context, plan)
+            confirm_steps(yes=call.yes or meant == context.wanted.name)(context, plan)
             return
-        ask_for_rescue(context, lost=certificates.is_lost(context), yes=yes, meant=meant)
+        ask_for_rescue(context, lost=certificates.is_lost(context), yes=call.yes, meant=meant)
 
-    terminal = Terminal(ask, format_of("", events=events))
+    terminal = Terminal(ask, call.format)
     change = certificates.rescue(new_authority=new_ca)
     asyncio.run(execute(chosen.file, chosen.state, change, terminal))
-    if not events:
+    if call.prints_text:
         say(rescued_text(chosen, new_ca=new_ca))
 
 

@@ -8,13 +8,15 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.certificates import CLIENTS_READY
-from etcdpilot.console.dialog import (
-    Terminal,
-    confirm_steps,
-    format_of,
+from etcdpilot.console.dialog import Terminal, confirm_steps
+from etcdpilot.console.invocation import (
+    DIFF,
+    EVENTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
 )
-from etcdpilot.console.options import DIFF, EVENTS
-from etcdpilot.console.selecting import select_cluster, with_file, with_output
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -25,8 +27,7 @@ if TYPE_CHECKING:
 
 
 @click.command("rotate-ca")
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @click.option(
     "--until",
     type=click.Choice(list(PHASES)),
@@ -49,18 +50,8 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Remove the old authority even if a certificate from `pki client` could not be issued again.",
 )
-@EVENTS
-@DIFF
-def rotate_ca(
-    file: str | None,
-    state: str | None,
-    output: str,
-    until: str | None,
-    yes: bool,
-    again: bool,
-    allow_client_lockout: bool,
-    events: bool,
-) -> None:
+@shared(EVENTS, DIFF)
+def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_lockout: bool) -> None:
     """Replace the certificate authorities while the cluster keeps working. If the command is
     interrupted, run it again.
 
@@ -80,15 +71,15 @@ def rotate_ca(
     def show(progress: RotationProgress, asks: bool) -> None:
         say(rotated_text(progress, asks=asks))
 
-    chosen, events = select_cluster(file, state), events or output == "json"
+    chosen = call.select_cluster()
     rotation = CaRotation(
         PHASES[until] if until else None,
         again,
         allow_client_lockout,
-        not yes,
-        None if events else show,
+        not call.yes,
+        show if call.prints_text else None,
     )
-    if phase_of(chosen.state) is None and len(rotation.phases) == len(PHASES) and not events:
+    if phase_of(chosen.state) is None and len(rotation.phases) == len(PHASES) and call.prints_text:
         click.echo(
             "This takes three phases. After the first, your programs need the new ca.crt, and after the second, new "
             "certificates.\n"
@@ -98,8 +89,8 @@ def rotate_ca(
         phase = phase_of(chosen.state)
         return CLIENTS_READY.get(phase, "") if phase else ""
 
-    question = confirm_steps(yes=yes, first=are_clients_ready)
-    terminal = Terminal(question, format_of("", events=events))
+    question = confirm_steps(yes=call.yes, first=are_clients_ready)
+    terminal = Terminal(question, call.format)
     asyncio.run(execute(chosen.file, chosen.state, rotation.stage(), terminal))
 
 

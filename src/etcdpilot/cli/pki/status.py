@@ -8,19 +8,24 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened, with_endpoints
-from etcdpilot.console.selecting import SelectedCluster, with_file, with_output
+from etcdpilot.console.endpoints import ExternalCluster, opened
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.suggestions import completed
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.certificate_rows import CertificateReport
 
 
 @click.command()
-@with_file
-@with_output
-@with_endpoints
-def status(file: str | None, state: str | None, output: str, external: ExternalCluster) -> None:
+@shared(FILE, OUTPUT, ENDPOINTS)
+def status(call: Invocation) -> None:
     """List all certificates on this machine and the hosts: purpose, names, expiry and problems.
 
     With --endpoints, list the certificates that the members show.
@@ -29,8 +34,8 @@ def status(file: str | None, state: str | None, output: str, external: ExternalC
     """
     from etcdpilot.console.certificates import report_document, report_text
 
-    found = asyncio.run(make_report(choose_cluster(file, state, external), external))
-    click.echo(report_document(found) if output == "json" else completed(report_text(found)))
+    found = asyncio.run(make_report(call.choose_cluster(), call.external))
+    click.echo(report_document(found) if call.wants_json else completed(report_text(found)))
     sys.exit(1 if found.is_due else 0)
 
 

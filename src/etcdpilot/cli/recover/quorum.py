@@ -4,31 +4,32 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.cli.restore import (
+from etcdpilot.console.dialog import Terminal
+from etcdpilot.console.invocation import (
+    DIFF,
+    EVENTS,
+    FILE,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.restores import (
     CONFIRMED,
     KEEP_REVISIONS,
     LOST,
     MEANT,
-    Consent,
     after_text,
-    carry_out,
+    confirm_restore,
 )
-from etcdpilot.console.options import DIFF, EVENTS
-from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file
 from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import columns
 from etcdpilot.model.survivors import Survivor, most_advanced
 
-if TYPE_CHECKING:
-    from etcdpilot.workflows.recovering import RestoreOptions
-
 
 @click.command()
-@with_file
+@shared(FILE)
 @LOST
 @click.option(
     "--member",
@@ -43,18 +44,14 @@ if TYPE_CHECKING:
 @KEEP_REVISIONS
 @CONFIRMED
 @MEANT
-@EVENTS
-@DIFF
+@shared(EVENTS, DIFF)
 def quorum(
-    file: str | None,
-    state: str | None,
+    call: Invocation,
     lost: tuple[str, ...],
     member: str | None,
     accept_data_loss: bool,
     keep_revisions: bool,
-    yes: bool,
     meant: str | None,
-    events: bool,
 ) -> None:
     """Rebuild the cluster if a majority of its members is lost for good. Compares the data of all
     remaining members, and uses the newest.
@@ -63,43 +60,27 @@ def quorum(
     instead.
     """
     from etcdpilot.workflows.recovering import RestoreOptions
-    from etcdpilot.workflows.restore import RECOVER_QUORUM
-
-    options = RestoreOptions(RECOVER_QUORUM, lost, keep_revisions, accept_data_loss)
-    asyncio.run(
-        recover(select_cluster(file, state), options, Consent(yes, meant), member, events=events)
+    from etcdpilot.workflows.restore import (
+        RECOVER_QUORUM,
+        QuorumRecovery,
+        completed_restore,
+        recover_quorum,
     )
 
+    def report(doing: str) -> None:
+        if call.prints_text:
+            click.echo(f"… {doing}")
 
-async def recover(
-    chosen: SelectedCluster,
-    options: RestoreOptions,
-    consent: Consent,
-    member: str | None,
-    *,
-    events: bool,
-) -> None:
-    from etcdpilot.state.directory import StateFolder
-    from etcdpilot.state.restores import begun
-    from etcdpilot.workflows.restore import QuorumRecovery, continued
+    def show(survivors: list[Survivor], newest: Survivor, failed: list[str]) -> None:
+        if call.prints_text:
+            click.echo(survivors_text(survivors, newest, failed))
 
-    def report(text: str) -> None:
-        if not events:
-            click.echo(text)
-
-    def show(found: list[Survivor], newest: Survivor, failed: list[str]) -> None:
-        report(survivors_text(found, newest, failed))
-
-    state = StateFolder(chosen.state)
-    if begun(state):
-        options = continued(options, state)
-    recovery = QuorumRecovery(options, member, lambda doing: report(f"… {doing}"), show)
-    try:
-        await carry_out(chosen, recovery.change, consent, events=events)
-    finally:
-        recovery.discard_copies()
-    if not events:
-        say(after_text(chosen))
+    chosen = call.select_cluster()
+    options = RestoreOptions(RECOVER_QUORUM, lost, keep_revisions, accept_data_loss)
+    terminal = Terminal(confirm_restore(meant, yes=call.yes), call.format)
+    asyncio.run(recover_quorum(chosen, QuorumRecovery(options, member, report, show), terminal))
+    if call.prints_text:
+        say(after_text(chosen.wanted, completed_restore(chosen.state)))
 
 
 def compared(other: Survivor, chosen: Survivor) -> str:

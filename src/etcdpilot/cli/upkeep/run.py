@@ -8,36 +8,39 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
-from etcdpilot.cli.doctor import find_diagnosis, once
 from etcdpilot.console import documents
 from etcdpilot.console import maintenance as texts
 from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import (
     ExternalCluster,
-    carry_out_on,
+    execute_on,
     from_anywhere,
     from_file,
     opened,
 )
-from etcdpilot.console.selecting import (
-    SelectedCluster,
-    require_records,
-    select_cluster,
-    with_file,
-    with_output,
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
 )
+from etcdpilot.console.looking import find_diagnosis, once
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.maintenance import Task, TaskResult
-from etcdpilot.state.upkeep import TASKS
+from etcdpilot.workflows.selected import SelectedCluster, require_records
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.execute import Change, Dialog, Outcome
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
+NO_AGENT = (
+    "A timer has no SSH agent, no terminal, and not the settings of your shell. To log in, it needs an SSH key file "
+    "without a passphrase. Name this file in the cluster file:\n    hosts: {ssh: {identity: PATH}}"
+)
+
 
 @click.command()
-@with_file
-@with_output
+@shared(FILE, OUTPUT)
 @click.option(
     "--only",
     "names",
@@ -56,14 +59,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="For timers and cron. `upkeep status` then knows that runs start by themselves.",
 )
-def run(
-    file: str | None,
-    state: str | None,
-    output: str,
-    names: tuple[str, ...],
-    checking: bool,
-    scheduled: bool,
-) -> None:
+def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: bool) -> None:
     """Do the maintenance that is due. Exits with 1 if something needs a person.
 
     \b
@@ -76,52 +72,43 @@ def run(
     doctor        look for everything else that is wrong
     notify        send messages, if the cluster file says how
     """
-    from etcdpilot.state.directory import StateFolder
-    from etcdpilot.state.schedules import note_scheduled_run
-    from etcdpilot.state.upkeep import only_run, read_proposals
-    from etcdpilot.workflows.upkeep import maintenance
+    from etcdpilot.workflows.upkeep.maintenance import run_alone
+    from etcdpilot.workflows.upkeep.overview import overview_of
 
-    chosen = select_cluster(file, state, needs_hosts=False)
+    chosen = call.select_cluster(needs_hosts=False)
     if checking:
-        check(chosen, output)
+        check(call, chosen, scheduled=scheduled)
     # Without records, a run would create the state directory again after `destroy`.
     require_records(chosen, "This cluster cannot be maintained from here.")
 
     def show(result: TaskResult) -> None:
-        if output != "json":
-            click.echo(texts.result_text(result))
+        if call.prints_text:
+            say(texts.result_text(result))
 
-    folder = StateFolder(chosen.state)
-    with only_run(folder) as alone:
-        if alone:
-            only = frozenset(Task(name) for name in names)
-            record = asyncio.run(maintenance.run(maintained(chosen), only, show))
-            if scheduled:
-                note_scheduled_run(folder)
-        else:
-            record = folder.read(TASKS)
-    proposals = read_proposals(folder)
-    if output == "json":
-        click.echo(documents.dump(texts.record_document(record, proposals)))
-    elif alone:
-        say(texts.needs_text(record, proposals))
+    only = frozenset(map(Task, names))
+    has_run = asyncio.run(run_alone(maintained(chosen), only, show, scheduled=scheduled))
+    overview = overview_of(chosen.state)
+    if call.wants_json:
+        click.echo(documents.dump(texts.record_document(overview.record, overview.proposals)))
+    elif has_run:
+        say(texts.needs_text(overview.record, overview.proposals))
     else:
         say(Remedy("Another run is at work. To see what it has done:", Command("upkeep status")))
-    sys.exit(1 if alone and (record.troubles or proposals) else 0)
+    sys.exit(1 if has_run and overview.needs_person else 0)
 
 
-def check(chosen: SelectedCluster, output: str) -> NoReturn:
+def check(call: Invocation, chosen: SelectedCluster, *, scheduled: bool) -> NoReturn:
     from etcdpilot.model.health import Health
-    from etcdpilot.workflows.upkeep.access import check_access
+    from etcdpilot.workflows.upkeep.access import LOG_IN, check_access
 
-    found = Health(asyncio.run(check_access(maintained(chosen))))
-    text = (
-        documents.dump(documents.health_document(found))
-        if output == "json"
-        else texts.access_text(found)
-    )
-    click.echo(text)
-    sys.exit(0 if found.healthy else 1)
+    access = Health(asyncio.run(check_access(maintained(chosen))))
+    if call.wants_json:
+        click.echo(documents.dump(documents.health_document(access)))
+    else:
+        say(texts.access_text(access))
+        if scheduled and any(each.what == LOG_IN and not each.holds for each in access.proofs):
+            click.echo(NO_AGENT)
+    sys.exit(0 if access.healthy else 1)
 
 
 def maintained(chosen: SelectedCluster) -> MaintainedCluster:
@@ -132,7 +119,7 @@ def maintained(chosen: SelectedCluster) -> MaintainedCluster:
     found = from_file(file, state, external)
 
     async def change(what: Change, dialog: Dialog) -> Outcome:
-        return await carry_out_on(found, what, dialog)
+        return await execute_on(found, what, dialog)
 
     async def diagnose() -> Any:
         return await once(find_diagnosis(file, state, external))

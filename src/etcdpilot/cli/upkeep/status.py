@@ -4,41 +4,33 @@ from __future__ import annotations
 
 import sys
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 import click
 
 from etcdpilot.console import documents
 from etcdpilot.console import maintenance as texts
-from etcdpilot.console.selecting import (
-    select_cluster,
-    with_file,
-    with_output,
+from etcdpilot.console.advice import say
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
 )
-from etcdpilot.console.suggestions import say
-from etcdpilot.state.upkeep import TASKS
-
-if TYPE_CHECKING:
-    pass
 
 
 @click.command()
-@with_file
-@with_output
-def status(file: str | None, state: str | None, output: str) -> None:
+@shared(FILE, OUTPUT)
+def status(call: Invocation) -> None:
     """Show what was done, what failed, what is proposed, and what is due next. Exits with 1 if
     something needs a person."""
     from etcdpilot.planning.maintenance import intervals
-    from etcdpilot.state.directory import StateFolder
-    from etcdpilot.state.upkeep import read_proposals
+    from etcdpilot.workflows.upkeep.overview import overview_of
 
-    chosen = select_cluster(file, state, needs_hosts=False)
-    state_folder = StateFolder(chosen.state)
-    record, proposals = state_folder.read(TASKS), read_proposals(state_folder)
-    now = datetime.now(UTC)
-    every = intervals(chosen.wanted)
-    if output == "json":
-        click.echo(documents.dump(texts.record_document(record, proposals, every, now)))
+    chosen = call.select_cluster(needs_hosts=False)
+    overview = overview_of(chosen.state)
+    facts = (overview.record, overview.proposals, intervals(chosen.wanted), datetime.now(UTC))
+    if call.wants_json:
+        click.echo(documents.dump(texts.record_document(*facts)))
     else:
-        say(texts.status_text(record, proposals, every, now))
-    sys.exit(1 if record.troubles or proposals else 0)
+        say(texts.status_text(*facts))
+    sys.exit(1 if overview.needs_person else 0)

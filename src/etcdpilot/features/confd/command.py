@@ -8,10 +8,11 @@ from pathlib import Path
 import click
 from click import get_current_context
 
-from etcdpilot.console.selecting import need_credentials, select_cluster
+from etcdpilot.console.selecting import select_cluster
 from etcdpilot.features.confd.values import ConfdSettings
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.workflows.selected import need_credentials
 
 _OTHER_FOLDERS = ("cluster.yaml", ".etcdpilot")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
@@ -17,10 +17,8 @@ from etcdpilot.model.upkeep import DefragmentMember
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.plans import Plan
     from etcdpilot.model.runs import RecordedRun
-    from etcdpilot.workflows.execute import Change, Planner
-    from etcdpilot.workflows.opening import ClusterContext
+    from etcdpilot.workflows.execute import Change
 
 WITHOUT_HOSTS = ("move-leader", "defrag")  # what can be done through etcd alone
 
@@ -170,10 +168,13 @@ async def change_for(action: Action, cluster: WatchedCluster) -> AsyncIterator[C
 
 
 def simple_change(action: Action) -> Change:
-    from etcdpilot.workflows import members
-    from etcdpilot.workflows.execute import Change, Goal
+    from etcdpilot.planning.space import Worth
+    from etcdpilot.workflows import certificates, members, rolling, space
+    from etcdpilot.workflows.ca_rotation import CaRotation
+    from etcdpilot.workflows.execute import Change
     from etcdpilot.workflows.upgrade import upgrade_to
 
+    names = frozenset(action.names)
     match action.do:
         case "apply":
             return Change("apply")
@@ -183,61 +184,35 @@ def simple_change(action: Action) -> Change:
             return members.remove(action.member)
         case "upgrade":
             return upgrade_to(action.version, action.directory or None)
-        case _:  # they leave the cluster file as it is
-            words = " ".join(map(str, action.command.words))
-            return Change(words, planner_of(action), goal=Goal.KEEP_HEALTHY)
-
-
-def planner_of(action: Action) -> Planner:
-    from etcdpilot.planning.space import Worth
-    from etcdpilot.workflows import certificates, operations, space
-    from etcdpilot.workflows.ca_rotation import CaRotation
-
-    names = frozenset(action.names)
-
-    async def plan(context: ClusterContext) -> Plan:
-        require_members(context, names)
-        match action.do:
-            case "restart":
-                return await operations.restart(context, names)
-            case "defrag":
-                return await space.defragment(context, Worth(0, 0) if names else Worth(), names)
-            case "move-leader":
-                return await operations.move_leader(context, action.member or None)
-            case "renew":
-                return await certificates.renew(context)
-            case _:
-                if action.phase not in PHASES:
-                    raise SpecError(f"There is no phase {action.phase!r}.")
-                return await CaRotation().plan_up_to(context, PHASES[action.phase])
-
-    return plan
-
-
-def require_members(context: ClusterContext, names: frozenset[str]) -> None:
-    if unknown := sorted(names - context.wanted.names):
-        raise SpecError(
-            f"There is no member {unknown[0]}.",
-            remedy=f"Members: {', '.join(sorted(context.wanted.names))}.",
-        )
+        case "restart":
+            change = rolling.restart(names)
+        case "defrag":
+            change = space.defragmentation(Worth(0, 0) if names else Worth(), names)
+        case "move-leader":
+            change = rolling.move_leader(action.member or None)
+        case "renew":
+            change = certificates.renewal()
+        case _:
+            if action.phase not in PHASES:
+                raise SpecError(f"There is no phase {action.phase!r}.")
+            change = CaRotation(PHASES[action.phase]).stage()
+    # A page approves one plan, and continues an interrupted run by these words.
+    return replace(change, command=" ".join(map(str, action.command.words)), then=None)
 
 
 @asynccontextmanager
 async def restore_change(action: Action, cluster: WatchedCluster) -> AsyncIterator[Change]:
     """Of a backup in the store. Without one, an interrupted restore is continued."""
     from etcdpilot.backups.checking import snapshot_named
-    from etcdpilot.observing.restoring import Terms
-    from etcdpilot.state.directory import StateFolder
-    from etcdpilot.workflows import recovering
     from etcdpilot.workflows.recovering import RestoreOptions
-    from etcdpilot.workflows.restore import SnapshotFile, SnapshotRestore, continued
+    from etcdpilot.workflows.restore import SnapshotFile, restoring, terms_for
 
     assert cluster.root is not None
-    state = StateFolder(cluster.root)
     if not action.backup:
-        yield SnapshotRestore(None, continued(RestoreOptions(), state)).change
+        yield restoring(cluster.root, None, RestoreOptions())
         return
     async with snapshot_named(action.backup, cluster.store(), cluster.name) as (path, manifest):
-        terms = Terms(recovering.clusters_of(state), manifest, False, False)
-        snapshot = SnapshotFile(path, manifest.name, terms, fetched=True)
-        yield SnapshotRestore(snapshot, RestoreOptions()).change
+        snapshot = SnapshotFile(
+            path, manifest.name, terms_for(cluster.root, manifest), fetched=True
+        )
+        yield restoring(cluster.root, snapshot, RestoreOptions())

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.endpoints import ExternalCluster, opened
-from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.features.dashboard.changes import Watchbook
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.questions import Questions
@@ -20,6 +19,7 @@ from etcdpilot.features.dashboard.samples import Samples
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.runs import FOLDER as RUNS
+from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.status import status_of_cluster
 
 if TYPE_CHECKING:

@@ -14,15 +14,16 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.endpoints import (
-    ExternalCluster,
-    choose_cluster,
-    with_endpoints,
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    Invocation,
+    shared,
 )
-from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import MissingExtra, SpecError
 from etcdpilot.model.selection import Selection
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.access import Logins
@@ -54,15 +55,9 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Print a login link for the dashboard that runs already.",
 )
-@with_endpoints
-@click.pass_context
+@shared(ENDPOINTS)
 def dashboard(
-    ctx: click.Context,
-    files: tuple[str, ...],
-    port: int | None,
-    allow_changes: bool,
-    new_link: bool,
-    external: ExternalCluster,
+    call: Invocation, files: tuple[str, ...], port: int | None, allow_changes: bool, new_link: bool
 ) -> None:
     """Show clusters in a browser: their state, plans, keys, backups and certificates.
 
@@ -79,13 +74,13 @@ def dashboard(
         import uvicorn  # noqa: F401
     except ImportError as error:
         raise MissingExtra("The dashboard needs additional libraries.", "web") from error
-    named = files or ((ctx.obj["file"],) if ctx.obj["file"] else ())
-    if len(named) > 1 and ctx.obj["state"]:
+    named = files or ((call.file,) if call.file else ())
+    if len(named) > 1 and call.state:
         raise SpecError("--state can only be used with one cluster.")
     logins = Logins(port or free_port())
     with logins.serving():
         try:
-            asyncio.run(run(named, ctx.obj["state"], external, logins, allow_changes=allow_changes))
+            asyncio.run(run(named, call.state, call.external, logins, allow_changes=allow_changes))
         finally:
             if port is None:
                 shutil.rmtree(logins.folder)

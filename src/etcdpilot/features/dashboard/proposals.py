@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.dialog import require_named_removals
-from etcdpilot.console.endpoints import carry_out_on, preview_on
+from etcdpilot.console.endpoints import execute_on, preview_on
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.dashboard.actions import Action, change_for
 from etcdpilot.model.codec import encode
@@ -171,7 +171,7 @@ class Planner:
         proposal.error = None
         try:
             async with change_for(proposal.action, self.cluster) as change:
-                outcome = await carry_out_on(self.cluster.choose(), change, dialog)
+                outcome = await execute_on(self.cluster.choose(), change, dialog)
             if change.goal is Goal.MATCH_FILE and self.cluster.is_managed and outcome.steps:
                 require_complete(outcome)
             proposal.error = dialog.unhealthy

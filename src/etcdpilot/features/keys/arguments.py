@@ -11,8 +11,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, with_endpoints
-from etcdpilot.console.selecting import Callback, with_file, with_output
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting import Callback
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.permissions import KEY_PERMISSIONS
 from etcdpilot.libs.values import dataclass
@@ -37,6 +44,7 @@ class KeyCluster:
     file: str | None
     state: str | None
     external: ExternalCluster
+    yes: bool = False
 
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
@@ -63,19 +71,18 @@ def of_cluster(command: Callback) -> Callback:
     """-f, --state, -o, --endpoints and certificates; the command gets `where` and `output`."""
 
     @functools.wraps(command)
-    def wrapped(
-        file: str | None, state: str | None, external: ExternalCluster, **arguments: Any
-    ) -> Any:
+    def wrapped(call: Invocation, **arguments: Any) -> Any:
         try:
-            return command(where=KeyCluster(file, state, external), **arguments)
+            where = KeyCluster(call.file, call.state, call.external, call.yes)
+            return command(where=where, output="json" if call.wants_json else "human", **arguments)
         except Denied as error:
             words = arguments.get("names") or arguments.get("words", ())
             key = next((each for each in words if not Path(each).is_file()), "")
             always = command.__name__ in ("ls", "export", "diff")
             prefix = always or arguments.get("prefix") is True
-            raise of_user(error, external.user, key, prefix=prefix) from None
+            raise of_user(error, call.external.user, key, prefix=prefix) from None
 
-    return with_file(with_output(with_endpoints(wrapped)))
+    return shared(FILE, OUTPUT, ENDPOINTS)(wrapped)
 
 
 def of_user(error: Denied, user: str | None, keys: str, *, prefix: bool) -> EtcdpilotError:

@@ -156,10 +156,10 @@ def put(
 @click.option(
     "--yes", is_flag=True, help="Required only if the command would delete all keys of the cluster."
 )
-def delete(where: KeyCluster, output: str, names: tuple[str, ...], prefix: bool, yes: bool) -> None:
+def delete(where: KeyCluster, output: str, names: tuple[str, ...], prefix: bool) -> None:
     """Delete a key. Exits with 1 if it does not exist."""
     key = only(names, "del", optional=prefix)
-    if prefix and not key and not yes:
+    if prefix and not key and not where.yes:
         raise Refused(
             "This would delete all keys of the cluster.", remedy="To delete them, add --yes."
         )

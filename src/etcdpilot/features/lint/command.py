@@ -11,7 +11,11 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.selecting import with_output
+from etcdpilot.console.invocation import (
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.text import clean, more_about, plural
 from etcdpilot.model.advice import UNSELECTED, remedy_fields
 from etcdpilot.model.errors import SpecError
@@ -30,8 +34,8 @@ PATIENCE = 10.0  # seconds
 )
 @click.option("--fix", is_flag=True, help="Write the corrections into the files.")
 @click.option("--yes", "-y", is_flag=True, help="With --fix: do not ask.")
-@with_output
-def lint(output: str, files: tuple[str, ...], release: str | None, fix: bool, yes: bool) -> None:
+@shared(OUTPUT)
+def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: bool) -> None:
     """Find what would fail in hand-written files for etcd, and show how to correct it.
 
     FILES are systemd units, environment files, etcd's configuration files, manifests of pods, JSON
@@ -51,7 +55,7 @@ def lint(output: str, files: tuple[str, ...], release: str | None, fix: bool, ye
         except UnsafeCorrection as error:
             pairs, unsafe = [], error
     changed = [(old, new) for old, new in pairs if old != new]
-    if output == "json":
+    if call.wants_json:
         from etcdpilot.console.documents import dump
 
         click.echo(dump(as_document(found, changed)))
@@ -60,7 +64,7 @@ def lint(output: str, files: tuple[str, ...], release: str | None, fix: bool, ye
     if fix and unsafe:
         raise unsafe
     if fix and changed:
-        write(changed, yes=yes)
+        write(changed, yes=call.yes)
     if found:
         sys.exit(1)
 

@@ -8,15 +8,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.applying.client_files import issued_certificate
-from etcdpilot.console.selecting import SelectedCluster
 from etcdpilot.features.monitor.scraping import ClientFiles
 from etcdpilot.files.writing import Owner, find_owner
-from etcdpilot.observing.clock import SystemClock
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.planning.certificates import is_running_out
 from etcdpilot.state.clients import issued_clients, issued_to
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.certificates import issue_client
+from etcdpilot.workflows.selected import SelectedCluster
 
 NAME = "prometheus"  # of the certificate, and of the user that Debian's package creates
 HOME = Path("/etc/prometheus")
@@ -47,7 +46,7 @@ def client_files(chosen: SelectedCluster, directory: Path | None, owner: str | N
     facts = issued_certificate(before, options.certificate)
     kept = facts is not None and not is_running_out(facts, datetime.now(UTC))
     if not kept or not belongs_to(options.key, options.owner):
-        issue_client(chosen.wanted, state, options, SystemClock())
+        issue_client(chosen, options)
     return ClientFiles(str(options.trusted), str(options.certificate), str(options.key))
 
 

@@ -9,16 +9,17 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.endpoints import (
-    ExternalCluster,
-    choose_cluster,
-    from_anywhere,
-    opened,
-    with_endpoints,
-)
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, from_anywhere, opened
 from etcdpilot.console.groups import Verbs
-from etcdpilot.console.selecting import Callback, SelectedCluster, with_file
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting import Callback
 from etcdpilot.model.advice import Command
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.features.monitor.scraping import ClientFiles
@@ -49,8 +50,7 @@ def with_export(command: Callback) -> Callback:
 
 
 @monitor.command()
-@with_file
-@with_endpoints
+@shared(FILE, ENDPOINTS)
 @with_export
 @click.option(
     "--export-address",
@@ -72,9 +72,7 @@ def with_export(command: Callback) -> Callback:
     help="User who will own the certificate.  [default: the user prometheus if DIR is below /etc/prometheus, else you]",
 )
 def scrape(
-    file: str | None,
-    state: str | None,
-    external: ExternalCluster,
+    call: Invocation,
     without_export: bool,
     export_address: str,
     certificates: Path | None,
@@ -85,7 +83,7 @@ def scrape(
     If members require client certificates, `scrape` first issues or renews one for Prometheus."""
     from etcdpilot.features.monitor.scraping import as_yaml, scrape_document
 
-    chosen, cluster = monitored_cluster(file, state, external)
+    chosen, cluster = monitored_cluster(call.file, call.state, call.external)
     files = files_for(chosen, cluster, certificates, owner)
     scrape = (
         Command("monitor scrape").option("--certificates", certificates).option("--owner", owner)
@@ -106,40 +104,33 @@ def scrape(
 
 
 @monitor.command()
-@with_file
-@with_endpoints
+@shared(FILE, ENDPOINTS)
 @with_export
-def rules(
-    file: str | None, state: str | None, external: ExternalCluster, without_export: bool
-) -> None:
+def rules(call: Invocation, without_export: bool) -> None:
     """Print alert rules for Prometheus.
 
     They have the thresholds of `doctor`. Each alert names the command that helps."""
     from etcdpilot.features.monitor.rules import rules_document
     from etcdpilot.features.monitor.scraping import as_yaml
 
-    _, cluster = monitored_cluster(file, state, external)
+    _, cluster = monitored_cluster(call.file, call.state, call.external)
     about = f"Alerts for {cluster.name}. Name this file in `rule_files` of prometheus.yml."
     click.echo(as_yaml(rules_document(cluster, export=not without_export), about), nl=False)
 
 
 @monitor.command()
-@with_file
-@with_endpoints
+@shared(FILE, ENDPOINTS)
 @with_export
-def grafana(
-    file: str | None, state: str | None, external: ExternalCluster, without_export: bool
-) -> None:
+def grafana(call: Invocation, without_export: bool) -> None:
     """Print a dashboard for Grafana."""
     from etcdpilot.features.monitor.dashboard import dashboard_document
 
-    _, cluster = monitored_cluster(file, state, external)
+    _, cluster = monitored_cluster(call.file, call.state, call.external)
     click.echo(json.dumps(dashboard_document(cluster, export=not without_export), indent=2))
 
 
 @monitor.command()
-@with_file
-@with_endpoints
+@shared(FILE, ENDPOINTS)
 @click.option(
     "--listen",
     default=LISTEN,
@@ -160,14 +151,7 @@ def grafana(
     metavar="SECONDS",
     help="How often the cluster is looked at.",
 )
-def export(
-    file: str | None,
-    state: str | None,
-    external: ExternalCluster,
-    listen: str,
-    textfile: str | None,
-    every: float,
-) -> None:
+def export(call: Invocation, listen: str, textfile: str | None, every: float) -> None:
     """Serve metrics that etcd does not have.
 
     They show alarms, the expiry of certificates, the age of the newest backup, differences between
@@ -175,7 +159,7 @@ def export(
     from etcdpilot.features.monitor.exporting import serve, write_once
     from etcdpilot.features.monitor.looking import RepeatedLook
 
-    looks = RepeatedLook(file, state, external)
+    looks = RepeatedLook(call.file, call.state, call.external)
     if textfile:
         asyncio.run(write_once(looks, textfile))
     else:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from etcdpilot.backups.checking import backups
 from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
-from etcdpilot.console.selecting import SelectedCluster, select_cluster
+from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.data import digests_in, quota_of
@@ -34,6 +34,7 @@ from etcdpilot.workflows.diagnose import (
     diagnose_external_cluster,
     diagnose_members,
 )
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.certificate_rows import CertificateRow

@@ -16,11 +16,19 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened, with_endpoints
-from etcdpilot.console.selecting import SelectedCluster, select_cluster, with_file, with_output
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
+from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.state.records import SIZES
+from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from rich.live import Live
@@ -38,27 +46,25 @@ PIPE_WIDTH, PIPE_HEIGHT = 120, 50
 
 
 @click.command()
-@with_file
-@with_output
-@with_endpoints
+@shared(FILE, OUTPUT, ENDPOINTS)
 @click.option(
     "--no-writes",
     is_flag=True,
     help="Do not count writes by prefix. This saves network traffic, because etcd sends every write to `top` for this count.",
 )
-def top(
-    file: str | None, state: str | None, output: str, external: ExternalCluster, no_writes: bool
-) -> None:
+def top(call: Invocation, no_writes: bool) -> None:
     """Watch a cluster live: members, requests, latencies, and which keys are written most.
 
     READ is the time of a read that a majority confirms. LOG and COMMIT are the times for writes to
     etcd's log and commits to its database (99th percentile). Press q to end it. Without a terminal,
     it prints one view and ends."""
-    external = external.with_password()
-    chosen = choose_cluster(file, state, external)
-    on_screen = sys.stdout.isatty() and output != "json"
+    external = call.external.with_password()
+    chosen = choose_cluster(call.file, call.state, external)
+    on_screen = sys.stdout.isatty() and not call.wants_json
     if not on_screen:
-        print_once(asyncio.run(one_view(chosen, external, no_writes=no_writes)), output)
+        print_once(
+            asyncio.run(one_view(chosen, external, no_writes=no_writes)), as_json=call.wants_json
+        )
         return
     with suppress(KeyboardInterrupt):
         asyncio.run(live(chosen, external, no_writes=no_writes))
@@ -192,11 +198,11 @@ def keys(over: asyncio.Event) -> Iterator[None]:
         termios.tcsetattr(number, termios.TCSADRAIN, before)
 
 
-def print_once(view: View, output: str) -> None:
+def print_once(view: View, *, as_json: bool) -> None:
     from etcdpilot.console.documents import dump
     from etcdpilot.features.top.screen import frame
 
-    if output == "json":
+    if as_json:
         click.echo(dump(document_of(view)))
         return
     for line in frame(view, PIPE_WIDTH, PIPE_HEIGHT):

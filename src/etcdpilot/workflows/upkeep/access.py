@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.opening import ClusterContext
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
+LOG_IN = "log in to the host"
+
 
 async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
     """Log in to the hosts, ask the members, write to the store, and read the CA keys."""
@@ -23,7 +25,7 @@ async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
     async with cluster.opened() as context:
         if cluster.wanted.abilities.uses_ssh:
             names = [member.name for member in cluster.wanted.members]
-            logins = (proof("log in to the host", name, log_in(context, name)) for name in names)
+            logins = (proof(LOG_IN, name, log_in(context, name)) for name in names)
             found += await asyncio.gather(*logins)
         found.append(await proof("ask the members", "", ask_members(context)))
         if cluster.wanted.has_hosts:

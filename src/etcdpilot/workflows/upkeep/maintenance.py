@@ -18,7 +18,8 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange
 from etcdpilot.planning.maintenance import due_tasks, intervals
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import TASKS
+from etcdpilot.state.schedules import note_scheduled_run
+from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.upkeep.notifying import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
 from etcdpilot.workflows.upkeep.unattended import (
@@ -200,3 +201,20 @@ WORK: dict[Task, Callable[[MaintainedCluster], Awaitable[TaskResult]]] = {
     Task.DOCTOR: diagnose,
     Task.NOTIFY: notify,
 }
+
+
+async def run_alone(
+    cluster: MaintainedCluster,
+    only: frozenset[Task],
+    show: Callable[[TaskResult], None],
+    *,
+    scheduled: bool,
+) -> bool:
+    """False if another run is at work: then nothing is done."""
+    state = StateFolder(cluster.root)
+    with only_run(state) as alone:
+        if alone:
+            await run(cluster, only, show)
+            if scheduled:
+                note_scheduled_run(state)
+        return alone

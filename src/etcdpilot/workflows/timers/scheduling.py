@@ -120,17 +120,18 @@ def has_systemd() -> bool:
     return BOOTED.is_dir() and shutil.which("systemctl") is not None
 
 
-def require_systemd(command: str, *, on_hosts: bool = False) -> None:
+def require_systemd(command: Command, *, on_hosts: bool = False) -> None:
     """`command`: the one that installs the timer. `on_hosts`: the hosts of the members can have
     timers instead."""
     if not has_systemd():
-        again = replace(Command.recorded(command), again=True)
-        members = Remedy("Or let the members take the backups:", again.plus("--on-members"))
+        members = Remedy("Or let the members take the backups:", command.plus("--on-members"))
         raise SpecError(
             "This machine does not run systemd, so a timer cannot be installed.",
             why=f"{BOOTED} is missing.",
             remedy=Remedy(
-                "Print a line for cron instead:", again.plus("--cron"), members if on_hosts else ""
+                "Print a line for cron instead:",
+                command.plus("--cron"),
+                members if on_hosts else None,
             ),
         )
 

@@ -1,0 +1,142 @@
+"""The options that many commands share. A command gets their values as one `Invocation`."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from enum import Enum
+from typing import Any
+
+import click
+
+from etcdpilot.console.endpoints import PASSWORD, ExternalCluster, choose_cluster, split
+from etcdpilot.console.selecting import select_cluster
+from etcdpilot.libs.values import dataclass
+from etcdpilot.workflows.selected import SelectedCluster
+
+Callback = Callable[..., Any]
+Decorator = Callable[[Callback], Callback]
+DETAILS = "etcdpilot.details"  # in `Context.meta`
+
+
+class Format(Enum):
+    """What is printed while a command runs."""
+
+    TEXT = "text"
+    EVENTS = "events"  # one JSON object a line
+    NOTHING = "nothing"  # the command prints one JSON document at its end
+
+
+@dataclass(frozen=True, slots=True)
+class Invocation:
+    """What the user has given. Options that the command does not have keep these defaults."""
+
+    file: str | None = None
+    state: str | None = None
+    external: ExternalCluster = ExternalCluster()
+    wants_json: bool = False
+    yes: bool = False
+    events: bool = False
+
+    @property
+    def format(self) -> Format:
+        return Format.EVENTS if self.events or self.wants_json else Format.TEXT
+
+    @property
+    def prints_text(self) -> bool:
+        return self.format is Format.TEXT
+
+    def select_cluster(self, *, needs_hosts: bool = True) -> SelectedCluster:
+        return select_cluster(self.file, self.state, needs_hosts=needs_hosts)
+
+    def choose_cluster(self) -> SelectedCluster | ExternalCluster:
+        return choose_cluster(self.file, self.state, self.external)
+
+
+def shared(*options: Decorator) -> Decorator:
+    """Add these options, in this order. The first argument of the command is an `Invocation`."""
+
+    def decorate(command: Callback) -> Callback:
+        if not hasattr(command, "takes_invocation"):
+            command = with_invocation(command)
+        return together(*options)(command)
+
+    return decorate
+
+
+def with_invocation(command: Callback) -> Callback:
+    """-f, --state and -o may also stand before the command."""
+
+    @functools.wraps(command)
+    def wrapped(**given: Any) -> Any:
+        before = click.get_current_context().obj
+        output = (given.pop("own_output") or before["output"]) if "own_output" in given else None
+        access = (given.pop(f"external_{name}", None) for name in ("cacert", "cert", "key", "user"))
+        call = Invocation(
+            given.pop("own_file", None) or before["file"],
+            given.pop("own_state", None) or before["state"],
+            ExternalCluster(split(given.pop("external_endpoints", "")), *access),
+            output == "json",
+            given.pop("yes", False),
+            given.pop("events", False),
+        )
+        return command(call, **given)
+
+    wrapped.__dict__["takes_invocation"] = True
+    return wrapped
+
+
+def together(*options: Decorator) -> Decorator:
+    return lambda command: functools.reduce(lambda to, add: add(to), reversed(options), command)
+
+
+def remember_details(ctx: click.Context, option: click.Parameter, value: bool) -> None:
+    ctx.meta[DETAILS] = value
+
+
+def wants_details() -> bool:
+    """Whether the command was called with --diff."""
+    ctx = click.get_current_context(silent=True)
+    return ctx is not None and bool(ctx.meta.get(DETAILS))
+
+
+EXISTING = click.Path(exists=True, dir_okay=False)
+FILE = together(
+    click.option("-f", "--file", "own_file", metavar="FILE", help="The cluster file."),
+    click.option("--state", "own_state", metavar="DIR", help="The state directory."),
+)
+OUTPUT = click.option(
+    "-o", "--output", "own_output", type=click.Choice(["human", "json"]), help="Output format."
+)
+ENDPOINTS = together(
+    click.option(
+        "--endpoints",
+        "external_endpoints",
+        default="",
+        help="Client URLs of a cluster, separated by commas. No cluster file is needed.",
+    ),
+    click.option(
+        "--cacert",
+        "external_cacert",
+        type=EXISTING,
+        help="CA certificate that signed the certificates of the servers.",
+    ),
+    click.option("--cert", "external_cert", type=EXISTING, help="Client certificate."),
+    click.option("--key", "external_key", type=EXISTING, help="Key of the client certificate."),
+    click.option(
+        "--user",
+        "external_user",
+        metavar="NAME[:PASSWORD]",
+        help=f"etcd user. The password is asked for, or read from ${PASSWORD}.",
+    ),
+)
+YES = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+EVENTS = click.option("--events", is_flag=True, help="Print progress as JSON, one object per line.")
+DIFF = click.option(
+    "--diff",
+    is_flag=True,
+    expose_value=False,
+    callback=remember_details,
+    help="Show the reason for every step, and what changes in every file.",
+)
+CHANGES = together(YES, EVENTS, DIFF)

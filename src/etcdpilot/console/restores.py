@@ -1,0 +1,100 @@
+"""What `restore` and `recover quorum` share: options, the question, and the text at the end."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console.advice import shown
+from etcdpilot.console.dialog import Question, confirm, confirm_name
+from etcdpilot.console.text import clean
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.restore_steps import PrepareData
+
+if TYPE_CHECKING:
+    from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.restoring import Restore
+    from etcdpilot.workflows.opening import ClusterContext
+
+
+LOST = click.option(
+    "--lost",
+    multiple=True,
+    metavar="MEMBER",
+    help="A member whose machine is gone for good. It is left out. Can be repeated.",
+)
+KEEP_REVISIONS = click.option(
+    "--keep-revisions",
+    is_flag=True,
+    help="Keep the revision of the data. Without this option it is raised, so that watches notice the change.",
+)
+CONFIRMED = click.option(
+    "--yes",
+    is_flag=True,
+    help="Do not ask for confirmation. Clusters that are not local also need --yes-i-mean.",
+)
+MEANT = click.option(
+    "--yes-i-mean",
+    "meant",
+    default=None,
+    metavar="NAME",
+    help="Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local.",
+)
+
+
+def confirm_restore(meant: str | None, *, yes: bool) -> Question:
+    """On real hosts the user confirms with the name of the cluster: it stops, and continues from an
+    earlier state."""
+
+    def ask(context: ClusterContext, plan: Plan) -> None:
+        name = context.wanted.name
+        source = next(
+            (each.step.source for each in plan.steps if isinstance(each.step, PrepareData)),
+            "the snapshot",
+        )
+        if not context.wanted.abilities.is_confirmed_by_name:
+            if not yes and meant != name:
+                confirm(f"Restore {name} from {source}? Everything written since then is lost.")
+            return
+        refused = Refused(
+            f"{name} was not restored.",
+            why="Restoring a cluster on real hosts must be confirmed with its name.",
+            remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
+        )
+        question = (
+            f"This stops {name} on {len(context.wanted.members)} hosts and restores {source}."
+        )
+        confirm_name(context, meant, question=question, refused=refused)
+
+    return ask
+
+
+def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
+    """What to do with the programs that use the cluster."""
+    programs = restore.source.programs.after_restore if restore is not None else ()
+    others = "Restart programs that watch keys, so that they read them again."
+    if restore is not None and restore.bump:
+        others = (
+            f"The revision was raised to {restore.first_revision}, so that programs that watch keys notice the restore. "
+            "Restart those that do not notice it, such as APISIX."
+        )
+    lines = ["", f"{wanted.name} is restored and verified."]
+    if restore is not None:
+        lines += [f"! {clean(each)}" for each in restore.source.accepted_loss]
+    if restore is not None and restore.kept:
+        lines.append("The data from before was kept on the hosts:")
+        lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
+    lines += (clean(shown(each)) for each in programs or (others,))
+    if wanted.auth is not None:
+        lines.append(
+            shown(
+                Remedy(
+                    "Its users and passwords are those of the backup. To correct them:",
+                    Command("apply"),
+                )
+            )
+        )
+    return "\n".join(lines)

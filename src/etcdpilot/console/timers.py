@@ -1,0 +1,67 @@
+"""Says what has become of a timer on this machine."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console.advice import say
+from etcdpilot.console.text import mark
+from etcdpilot.model.advice import Command, Remedy
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.timers.installing import TimerChange
+    from etcdpilot.workflows.timers.scheduling import Installed
+
+
+def installed_text(installed: Installed) -> str:
+    when = f", next at {installed.next}" if installed.next else ""
+    lines = [
+        f"{mark(True)} {installed.timer} runs{when}",
+        *(f"  wrote {file}" for file in installed.files),
+    ]
+    service = installed.timer.replace(".timer", ".service")
+    sudo = "sudo " if os.environ.get("SUDO_UID") else ""
+    return "\n".join(
+        [
+            *lines,
+            f"  To run it now: {sudo}systemctl start {service}    Its log: {sudo}journalctl -u {service}",
+        ]
+    )
+
+
+def print_installed(done: TimerChange) -> None:
+    if done.cron_line:
+        click.echo("Run `crontab -e`, and add this line:", err=True)
+        click.echo(done.cron_line)
+    if done.covered_by:
+        click.echo(
+            f"{mark(True)} {done.covered_by}.timer takes the backups already, as `backup.schedule` in the cluster file says."
+        )
+    if done.removed:
+        click.echo(
+            "The new timer also takes the backups, so the timer of `backup schedule` is removed:"
+        )
+        click.echo("\n".join(f"  removed {file}" for file in done.removed))
+    if done.installed:
+        say(installed_text(done.installed))
+
+
+def print_removed(done: TimerChange) -> None:
+    if done.cron_line:
+        click.echo(f"Run `crontab -e`, and delete this line if it is there:\n    {done.cron_line}")
+    if done.removed:
+        click.echo("\n".join(f"  removed {file}" for file in done.removed))
+    elif done.covered_by:
+        say(
+            Remedy(
+                f"{done.covered_by}.timer takes the backups. To remove it:",
+                Command("upkeep install --remove"),
+            )
+        )
+    elif not done.cron_line:
+        click.echo(
+            "This machine has no timer. If you have added a line to your crontab, delete it: crontab -e"
+        )

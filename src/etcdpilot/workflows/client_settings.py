@@ -1,0 +1,61 @@
+"""What a client needs to use the cluster: its certificate, its user and its password."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.users import ROOT
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import PASSWORDS
+from etcdpilot.state.users import password_of
+from etcdpilot.workflows.etcdctl import root_login
+from etcdpilot.workflows.selected import SelectedCluster
+
+if TYPE_CHECKING:
+    from etcdpilot.model.consumers import Program
+    from etcdpilot.rendering.consumers import ClientAccess
+
+
+def with_login(chosen: SelectedCluster, program: Program, access: ClientAccess) -> ClientAccess:
+    """With user and password, if the program needs them. They exist after the next `apply`."""
+    auth = chosen.wanted.auth
+    names = [each.etcd_user for each in chosen.wanted.consumers if each.program is program]
+    user = auth.user(names[0] if names else program.value) if auth else None
+    if user is None or not program.uses_http:
+        return access
+    password = password_of(StateFolder(chosen.state.absolute()), user)
+    return access if password is None else replace(access, user=user.name, password=password)
+
+
+def find_certificate(
+    chosen: SelectedCluster, program: Program
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The paths of CA, certificate and key of a program, and what must be done to have them."""
+    from etcdpilot.model.consumers import DEFAULTS
+    from etcdpilot.rendering.consumer_files import default_paths
+    from etcdpilot.state.clients import issued_clients
+
+    name = program.value
+    for consumer in chosen.wanted.consumers:
+        if consumer.program is program:
+            return default_paths(consumer), (
+                f"`etcdpilot apply` writes these files on the hosts of {name}.",
+            )
+    for client in reversed(issued_clients(StateFolder(chosen.state.absolute()))):
+        if client.name == name:
+            place = f"{client.directory}/{name}"
+            return (f"{client.directory}/ca.crt", f"{place}.crt", f"{place}.key"), ()
+    directory = DEFAULTS[program].certificates
+    without_user = " --without-user" if program.uses_http else ""
+    needed = (
+        f"Create these files, and copy them to {directory} on the hosts of {name}:",
+        f"    etcdpilot pki client {name}{without_user} --out {name}",
+    )
+    return (f"{directory}/ca.crt", f"{directory}/{name}.crt", f"{directory}/{name}.key"), needed
+
+
+def root_password_file(chosen: SelectedCluster) -> Path | None:
+    """Without TLS, clients log in with this password if the cluster has users."""
+    return chosen.state.absolute() / PASSWORDS[ROOT].name if root_login(chosen, ()) else None

@@ -1,0 +1,1 @@
+"""Timers on this machine, for `backup schedule` and `upkeep install`: with systemd or cron."""

@@ -1,0 +1,144 @@
+"""What a timer on this machine runs, and as which user."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import zlib
+from dataclasses import replace
+from pathlib import Path
+
+from etcdpilot.files.permissions import find_weakness, own_code, user_name
+from etcdpilot.model.backups import DAILY
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.rendering.schedule import Job, cron_line
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.schedules import (
+    timer_name,
+    upkeep_timer,
+)
+from etcdpilot.workflows.backup_schedule import require_schedule
+from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.timers import scheduling
+
+
+def require_password_file(chosen: SelectedCluster) -> None:
+    access = chosen.wanted.access
+    if access is not None and access.user and not access.password_file:
+        raise SpecError(
+            f"The timer would not have the password of {access.user}.",
+            remedy="Write it into a file with mode 0600, and name that file in the cluster file as "
+            "`access: {password-file: …}`. Or use a client certificate.",
+        )
+
+
+def needs_credentials(chosen: SelectedCluster) -> bool:
+    """Whether the timer needs credentials that are now in the environment. Raises SpecError if they
+    are missing."""
+    settings = chosen.wanted.backup
+    if (
+        settings is None
+        or not settings.store.startswith("s3://")
+        or "credentials-file" in dict(settings.options)
+    ):
+        return False
+    if "AWS_SECRET_ACCESS_KEY" not in scheduling.credentials(os.environ):
+        raise SpecError(
+            f"There are no credentials for {settings.store}.",
+            remedy="Put them into a file with mode 0600 and name it in the cluster file as `backup: {credentials-file: …}`, or "
+            "export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for this command.",
+        )
+    return True
+
+
+def cron_text(job: Job) -> str:
+    if job.environment_file:
+        raise SpecError(
+            "A line for cron cannot carry credentials.",
+            remedy="Put them into a file with mode 0600 and name it in the cluster file as `backup: {credentials-file: …}`.",
+        )
+    try:
+        return cron_line(job, zlib.crc32(job.unit.encode()) % 60)
+    except ValueError as error:
+        raise SpecError(f"{error}.") from None
+
+
+def require_files_of_root(chosen: SelectedCluster, command: str) -> None:
+    """Raise Refused if the timer, which runs as root, would not accept these files, or if another
+    user can change etcdpilot. This command accepts both, because root has started it by hand."""
+    for path in (chosen.file, chosen.state):
+        if found := find_weakness(path, sudo=False):
+            owner = user_name(Path(found.place).stat().st_uid)
+            raise Refused(
+                f"The timer would run as root, and root does not trust {path}.",
+                why=found.why,
+                remedy=as_user(chosen, owner, command),
+            )
+    code = own_code()
+    for place, number in code.items():
+        if number not in (0, code["/"]):
+            owner = user_name(number)
+            raise Refused(
+                f"The timer would run this etcdpilot as root, but {owner} can change it.",
+                why=f"{place} belongs to {owner}.",
+                remedy=f"Install etcdpilot as root, for example in /opt/etcdpilot. Or:\n{as_user(chosen, owner, command)}",
+            )
+
+
+def as_user(chosen: SelectedCluster, user: str, command: str) -> str:
+    return (
+        "Give the state directory to the user who manages this cluster; the timer then runs as that user:\n"
+        f"    chown -R {user} {shlex.quote(str(chosen.state))}\n"
+        f"    etcdpilot -f {shlex.quote(str(chosen.file))} {command}"
+    )
+
+
+def writable(chosen: SelectedCluster) -> list[str]:
+    """The state directory, the cluster file's, the store, temporary files, and where certificates
+    of clients are renewed."""
+    from etcdpilot.state.clients import issued_clients
+    from etcdpilot.workflows.backups import store_of
+
+    folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
+    url = store_of(chosen.wanted, chosen.state.absolute()).url
+    if url.startswith("file://"):
+        folders.append(url.removeprefix("file://"))
+    folders += [client.directory for client in issued_clients(StateFolder(chosen.state))]
+    return list(dict.fromkeys(folders))
+
+
+def backup_job(chosen: SelectedCluster, schedule: str) -> Job:
+    """`backup save` on this schedule, or else on that of the cluster file."""
+    settings = chosen.wanted.backup
+    schedule = schedule or (settings.schedule if settings else DAILY)
+    return job_for(chosen, timer_name(chosen.wanted.name), ("backup", "save"), schedule)
+
+
+def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
+    from etcdpilot.planning.maintenance import default_schedule
+
+    schedule = schedule or default_schedule(chosen.wanted)
+    job = job_for(chosen, upkeep_timer(chosen.wanted.name), ("upkeep", "run"), schedule)
+    return replace(
+        job,
+        user=job.user or "root",  # systemd sets HOME, where SSH keys are, only for a named user
+        purpose="Maintenance",
+        writer="upkeep install",
+        writable=tuple(writable(chosen)),
+    )
+
+
+def job_for(chosen: SelectedCluster, unit: str, words: tuple[str, ...], schedule: str) -> Job:
+    """Secrets go into a file that only root can read."""
+    require_schedule(schedule)
+    require_password_file(chosen)
+    file, state = str(chosen.file.absolute()), str(chosen.state.absolute())
+    secrets = str(scheduling.SECRETS / f"{unit}.env")
+    return Job(
+        unit=unit,
+        cluster=chosen.wanted.name,
+        command=(scheduling.own_command(), "-f", file, "--state", state, *words, "--scheduled"),
+        schedule=schedule,
+        user=scheduling.owner_of(chosen.state),
+        environment_file=secrets if needs_credentials(chosen) else "",
+    )

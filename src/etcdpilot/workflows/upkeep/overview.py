@@ -1,0 +1,30 @@
+"""What the maintenance has recorded, and what it has proposed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.upkeep import TASKS, read_proposals
+
+if TYPE_CHECKING:
+    from etcdpilot.model.maintenance import UpkeepRecord
+    from etcdpilot.model.upkeep_policy import Proposal
+
+
+@dataclass(frozen=True, slots=True)
+class UpkeepOverview:
+    record: UpkeepRecord
+    proposals: Sequence[Proposal]
+
+    @property
+    def needs_person(self) -> bool:
+        return bool(self.record.troubles or self.proposals)
+
+
+def overview_of(root: Path) -> UpkeepOverview:
+    state = StateFolder(root)
+    return UpkeepOverview(state.read(TASKS), read_proposals(state))
