@@ -85,6 +85,9 @@ def is_left_alone(site: Site, layout: Layout, hosts: Sequence[Host]) -> None:
     until(lambda: all(host.pids("etcd") for host in hosts))
     before = [state_of(host) for host in hosts]
     planned = adopted(site, hosts).run("plan").stdout
+    assert not site.state.exists()
+    site.run("env")
+    assert (site.state / "client.key").exists() is bool(layout.certificates)
     if layout.service:
         assert planned.endswith("Nothing to do: prod matches its cluster file.\n"), planned
     else:

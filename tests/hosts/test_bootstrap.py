@@ -206,7 +206,7 @@ def test_a_host_that_loses_its_power_while_it_waits_is_in_the_cluster_after_the_
     start, and systemd starts it again and again."""
     with our_service(site) as url:
         init(site, "3.4.23", f"{{discovery: {{url: '{url}'}}}}")
-        site.run("plan")
+        site.run("plan", "--out", "plan.json")
         token = json.loads((site.state / "bootstrap.json").read_text())["url"]
     # No member can register yet. While all wait, the controller that started them is killed.
     applying = site.lab.start(

@@ -114,7 +114,7 @@ def test_a_discovery_service_that_is_killed_does_not_block_the_bootstrap(
     folder: Folder, service: Service
 ):
     write_cluster(folder, V2[0], f"{{discovery: {{url: {service.url}}}}}")
-    folder.run("plan")  # creates and records the token
+    folder.run("plan", "--out", "plan.json")  # creates and records the token
     token = json.loads((folder.path / ".etcdpilot/dev/bootstrap.json").read_text())["url"]
     service.end()
     applying = folder.begin("apply", "--yes")

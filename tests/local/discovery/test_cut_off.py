@@ -59,7 +59,7 @@ def test_a_member_that_was_cut_off_after_its_registration_is_in_the_cluster_afte
     if whose == "of the file":
         url = folder.run("discovery", "new", "--url", service.url).out.strip()
     write_cluster(folder, etcd, f"{{discovery: {{url: {url}}}}}")
-    folder.run("plan")
+    folder.run("plan", "--out", "plan.json")
     token = noted_token(folder)
     register(service, token, "etcd-1", peer_urls(folder)["etcd-1"])
     said = apply(folder).out
@@ -80,7 +80,7 @@ def test_members_that_die_while_they_wait_for_the_last_one_form_their_cluster_wi
     """`apply` and the members are killed after two of them have registered. What remains in the
     data directories (`left`) contains no log entries."""
     write_cluster(folder, etcd, f"{{discovery: {{url: {service.url}}}}}")
-    folder.run("plan")
+    folder.run("plan", "--out", "plan.json")
     token = noted_token(folder)
     applying = folder.begin("apply", "--yes")
     until(lambda: len(registered(service, token)) >= 2, what="two members have registered")
@@ -114,7 +114,7 @@ def lost(folder: Folder, service: Service) -> str:
     the token in their cluster file."""
     first = folder.run("discovery", "new", "--url", service.url).out.strip()
     write_cluster(folder, V2[0], f"{{discovery: {{url: {first}}}}}")
-    folder.run("plan")
+    folder.run("plan", "--out", "plan.json")
     service.end()
     applying = folder.begin("apply", "--yes")
     until(lambda: len(folder.members()) == 3, what="all members wait for the service")
@@ -169,7 +169,7 @@ def test_an_interrupted_registration_of_the_v3_protocol_is_continued(folder: Fol
     keeper = DiscoveryEtcd(every_line()[-1], folder.path)
     try:
         write_cluster(folder, etcd, f"{{discovery: {{endpoints: ['{keeper.url}']}}}}")
-        folder.run("plan")
+        folder.run("plan", "--out", "plan.json")
         token = json.loads((folder.path / ".etcdpilot/dev/bootstrap.json").read_text())["token"]
         url = peer_urls(folder)["etcd-2"]
         key = f"/_etcd/registry/{token}/members/{as_hex(member_id((url,), token))}"
