@@ -24,6 +24,7 @@ from etcdpilot.model.cluster import (
     Tls,
     TlsMode,
 )
+from etcdpilot.model.issuers import own_issuer
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.membership import Membership
 from etcdpilot.model.observation import EtcdObservation, HostObservation, Marker, Observation
@@ -49,6 +50,7 @@ TLS = Tls(
     loopback_names=True,
     files=CertificateFiles(),
     client_file="",
+    issuer=own_issuer(),
 )
 
 

@@ -25,6 +25,7 @@ from etcdpilot.model.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.model.cluster import Adopted, ClusterSpec
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.issuers import installed_issuer
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.member_steps import MoveLeader
 from etcdpilot.model.membership import Membership, MemberState
@@ -112,7 +113,7 @@ def test_every_layout_of_other_tools_is_tested() -> None:
 def test_without_the_ca_key_the_certificates_of_an_adopted_cluster_are_not_managed() -> None:
     spec = described(recorded("kubespray"))
     (member,) = spec.members
-    assert spec.tls.installed and not spec.tls.issuer.issues_here
+    assert spec.tls.issuer == installed_issuer()
     assert spec.certificate_paths(member).server_cert.startswith("/etc/ssl/etcd/ssl/member-")
 
 
@@ -259,7 +260,7 @@ def test_a_rescue_gives_adopted_members_the_files_of_etcdpilot(new_authority: bo
 def test_members_are_not_stopped_when_only_the_certificate_of_etcdpilot_has_expired() -> None:
     made = formed()
     wanted, observed = adopted(made, **{"snapshot-count": "5000"})
-    wanted = replace(wanted, tls=replace(wanted.tls, installed=True))
+    wanted = replace(wanted, tls=replace(wanted.tls, issuer=installed_issuer()))
     silent = Membership(tuple((name, MemberState.DOWN) for name in made.names))
     observed = replace(
         observed, etcd=EtcdObservation(Unknown("it refuses us"), ()), membership=silent

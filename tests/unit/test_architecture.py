@@ -240,3 +240,16 @@ def test_only_one_module_knows_how_the_role_of_a_member_is_written():
         if called == "read_member":
             readers.add(Path(file).name)
     assert readers <= {"codec.py", "marker.py", "recorded_state.py"}
+
+
+def test_only_the_cluster_file_knows_which_source_of_certificates_a_cluster_has():
+    """Of the planners, only the checks of the user's files ask for these files."""
+    for path in PACKAGE.rglob("*.py"):
+        place, text = path.relative_to(PACKAGE).parts, path.read_text()
+        if place[0] == "clusterfile" or path.name == "issuers.py":
+            continue
+        assert not re.search(
+            r"\b(own|given|installed)_issuer\b|\bIssuer\(|tls\.issuer [=!]=", text
+        ), path
+        if place[0] in ("planning", "diagnosing") and path.name != "given.py":
+            assert not re.search(r"\.provided_(files|authority)", text), path

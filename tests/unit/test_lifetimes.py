@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.files import FileObservation, LeafCertificate, LeafKey
+from etcdpilot.model.issuers import installed_issuer
 from etcdpilot.model.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.lifetimes import expiry_refusals
 from etcdpilot.rendering.certificate_files import certificate_files
@@ -128,7 +129,7 @@ def test_expiring_certificates_are_renewed_first_also_if_they_get_new_names():
 
 def test_pki_renew_is_not_suggested_for_certificates_of_somebody_else():
     inputs = site_of((ENDS[1],) * 3, (0, 1, 2)).inputs()
-    wanted = replace(inputs.wanted, tls=replace(inputs.wanted.tls, installed=True))
+    wanted = replace(inputs.wanted, tls=replace(inputs.wanted.tls, issuer=installed_issuer()))
     steps = (RestartMember("etcd-0", "it was requested"),)
     (refusal,) = expiry_refusals(replace(inputs, wanted=wanted), steps)
     assert "etcdpilot apply" in refusal.remedy and "pki renew" not in refusal.remedy

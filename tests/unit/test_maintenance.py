@@ -18,6 +18,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.backups import BackupSpec
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Busy, Refused, SpecError, StalePlanError
+from etcdpilot.model.issuers import installed_issuer
 from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.membership import Membership, MemberState
@@ -284,7 +285,7 @@ def test_certificates_are_renewed_without_a_restart_while_a_member_is_down() -> 
 
 
 async def test_certificates_that_somebody_else_installs_are_not_reported_as_checked() -> None:
-    maintained = SimpleNamespace(wanted=cluster(tls={"installed": True}))
+    maintained = SimpleNamespace(wanted=cluster(tls={"issuer": installed_issuer()}))
     result = await renew_certificates(maintained)  # type: ignore[arg-type]
     assert "not issued by etcdpilot" in result.text
 

@@ -17,6 +17,7 @@ from etcdpilot.model.cluster import CertificateFiles, ClusterSpec, Tls
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.files import LeafCertificate, ProvidedFile
 from etcdpilot.model.given import GivenFiles, GivenObservation
+from etcdpilot.model.issuers import given_issuer
 from etcdpilot.model.knowledge import Absent
 from etcdpilot.model.observation import (
     DataObservation,
@@ -65,7 +66,7 @@ def told(text: str) -> str:
 
 
 def test_peers_use_the_server_certificate_if_no_other_is_provided():
-    given = tls_of(GIVEN).given
+    given = tls_of(GIVEN).issuer.provided_files
     assert given is not None and not given.imported
     assert given.of("peer_cert", "b") == given.of("server_cert", "b") == "/srv/pki/b.crt"
     assert (
@@ -74,7 +75,7 @@ def test_peers_use_the_server_certificate_if_no_other_is_provided():
 
 
 def test_certificates_for_requests_are_read_from_the_state_directory():
-    given = tls_of("certificates: requested").given
+    given = tls_of("certificates: requested").issuer.provided_files
     assert (
         given is not None and given.imported and given.of("peer_key", "a") == "imported/a-peer.key"
     )
@@ -106,7 +107,8 @@ def test_old_certificates_may_be_imported_again_together_with_the_new_ones(tmp_p
 
 def test_an_intermediate_ca_signs_for_peers_and_clients():
     tls = tls_of("signer: {cert: ca.crt, key: ca.key}, authority-passphrase: true")
-    assert tls.signer is not None and (tls.signer.certificate, tls.signer.key) == (
+    signer = tls.issuer.provided_authority
+    assert (signer.certificate, signer.key) == (
         "/srv/ca.crt",
         "/srv/ca.key",
     )
@@ -161,7 +163,7 @@ def of_others(**changes: str) -> ClusterSpec:
     paths |= {
         role: f"/srv/{role}" for role in ("client_ca", "peer_ca", "operator_cert", "operator_key")
     }
-    return cluster(tls={"given": GivenFiles(**(paths | changes))})
+    return cluster(tls={"issuer": given_issuer(GivenFiles(**(paths | changes)))})
 
 
 def test_provided_certificates_are_installed_with_the_right_owner_and_mode():
@@ -209,7 +211,7 @@ def test_scheduled_backups_use_the_given_client_certificate():
 
 def test_the_common_name_of_peers_is_checked_only_if_the_file_sets_it():
     spec = of_others()
-    one = cluster(member(0), tls={"given": spec.tls.issuer.provided_files})
+    one = cluster(member(0), tls={"issuer": spec.tls.issuer})
     assert "peer-cert-allowed-cn" not in member_options(one, one.members[0], initial(one))
     named = replace(
         spec, tls=replace(spec.tls, subject=replace(spec.tls.subject, common_name="etcd"))
@@ -365,6 +367,6 @@ def test_only_the_provided_certificates_that_were_checked_are_installed():
 def test_after_the_first_start_nothing_is_said_about_keys_that_etcdpilot_does_not_have() -> None:
     text = built_text(cluster(), Path("state"))
     assert "state export" in text and "pki client NAME" in text and "kv put hello" in text
-    given = tls_of(GIVEN).given
-    text = built_text(cluster(tls={"given": given}), Path("state"))
+    issuer = tls_of(GIVEN).issuer
+    text = built_text(cluster(tls={"issuer": issuer}), Path("state"))
     assert "state export" not in text and "pki client NAME" not in text and "kv put hello" in text

@@ -31,8 +31,10 @@ from etcdpilot.model.cluster import (
     Tls,
     Wheel,
 )
-from etcdpilot.model.codec import decode
+from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Problem
+from etcdpilot.model.given import GivenFiles, Signer
+from etcdpilot.model.issuers import Issuer, given_issuer, installed_issuer, own_issuer
 from etcdpilot.model.versions import Version
 
 if TYPE_CHECKING:
@@ -63,7 +65,7 @@ def build(resolved: Document) -> ClusterSpec:
         source=source(resolved["source"]),
         bootstrap=bootstrap(resolved["bootstrap"]),
         token=resolved["token"],
-        tls=decode(Tls, resolved["tls"]),
+        tls=decode(Tls, {**resolved["tls"], "issuer": encode(issuer(resolved["tls"]))}),
         timers=resolved["timers"],
         members=decode(tuple[MemberSpec, ...], resolved["members"]),
         backup=backup(resolved["backup"]),
@@ -174,3 +176,11 @@ def bootstrap(section: Document) -> Bootstrap:
             return Dns(section["domain"], section["name"])
         case _:
             return Static()
+
+
+def issuer(section: Document) -> Issuer:
+    if section["given"]:
+        return given_issuer(GivenFiles(**section["given"]))
+    if section["installed"]:
+        return installed_issuer()
+    return own_issuer(Signer(**section["signer"]) if section["signer"] else None)

@@ -22,8 +22,7 @@ from etcdpilot.model.abilities import (
 )
 from etcdpilot.model.addresses import bracketed, host_part
 from etcdpilot.model.answers import MemberEntry
-from etcdpilot.model.given import GivenFiles, Signer
-from etcdpilot.model.issuers import Issuer, given_issuer, installed_issuer, own_issuer
+from etcdpilot.model.issuers import Issuer
 from etcdpilot.model.logins import HostKeys as HostKeys
 from etcdpilot.model.logins import Ssh as Ssh
 from etcdpilot.model.member_refs import earlier, retired
@@ -234,32 +233,17 @@ class Tls:
     client_file: (
         str  # stem of a client certificate to be installed beside the servers', empty for none
     )
-    given: GivenFiles | None = (
-        None  # somebody else makes the certificates; None: they are made here
-    )
-    signer: Signer | None = None  # a given authority signs them
+    issuer: Issuer
     sealed: bool = False  # the authorities' keys are kept encrypted with a passphrase
     client_name: str = ""  # common name of the certificate in `client_file`, empty for root
     clients_may_be_peers: bool = (
         False  # the user accepts that any client's certificate opens the peer port
     )
-    installed: bool = False  # somebody else installs and renews the certificates on the hosts
-
-    @property
-    def issued_here(self) -> bool:
-        """Whether etcdpilot issues the certificates of the members."""
-        return self.given is None and not self.installed
-
-    @property
-    def issuer(self) -> Issuer:
-        if self.given:
-            return given_issuer(self.given)
-        return installed_issuer() if self.installed else own_issuer(self.signer)
 
     @property
     def has_client_file(self) -> bool:
         """Whether etcdpilot installs a client certificate on the hosts."""
-        return bool(self.client_file) and not self.installed
+        return bool(self.client_file) and self.issuer.installs_files
 
 
 @dataclass(frozen=True, slots=True)

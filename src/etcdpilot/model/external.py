@@ -24,6 +24,7 @@ from etcdpilot.model.cluster import (
     Tls,
     TlsMode,
 )
+from etcdpilot.model.issuers import external_issuer
 
 NO_SSH = Ssh("", 22, "", HostKeys.STRICT, "")
 NO_PATHS = Paths("", "", "", "", "")
@@ -84,4 +85,5 @@ def certificates_of_others(mode: TlsMode) -> Tls:
         loopback_names=False,
         files=CertificateFiles(),
         client_file="",
+        issuer=external_issuer(),
     )

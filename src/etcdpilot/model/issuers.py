@@ -6,6 +6,8 @@ No field has a default, so a new source has to answer all of them.
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.given import GivenFiles, Signer
 
@@ -65,3 +67,8 @@ def installed_issuer() -> Issuer:
         provided_files=None,
         provided_authority=None,
     )
+
+
+def external_issuer() -> Issuer:
+    """Somebody else manages the cluster, and the user's options name a client certificate."""
+    return replace(installed_issuer(), borrows_operator=False)

@@ -83,7 +83,7 @@ def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     This happens if its key was lost, or if `tls.authorities` was changed.
     """
     wanted = inputs.wanted
-    if not wanted.encrypted or not wanted.tls.issued_here:
+    if not wanted.issues_certificates:
         return
     missing = [name for name in authority_names(wanted) if inputs.recorded.authority(name) is None]
     trusting = [
@@ -148,7 +148,7 @@ def about_to_end(
     step: Step, member: str, path: str, facts: CertificateFacts, inputs: PlanningInput
 ) -> Refusal:
     remedy = Remedy("Renew them first. This does not restart members:", Command("pki renew"))
-    if not inputs.wanted.tls.issued_here:
+    if not inputs.wanted.tls.issuer.issues_here:
         remedy = Remedy("Replace them first. This does not restart members:", Command("apply"))
     return Refusal(
         f"Cannot {step.title}: certificates have expired or are about to expire.",
