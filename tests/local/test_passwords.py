@@ -9,7 +9,7 @@ import pytest
 from etcdpilot import Client
 from lab.probes import async_until
 from tests.etcd_versions import usual_lines
-from tests.local.changing import Cluster
+from tests.local.changing import KILLED, Cluster
 
 pytestmark = pytest.mark.local
 
@@ -48,3 +48,45 @@ async def test_tokens_from_before_a_restore_are_replaced(cluster):
         await asyncio.to_thread(cluster.run, "restore", "latest", "--yes")
         await idle.kv.put("after", "v")
         await async_until(lambda: len(seen) == 1)
+
+
+async def assert_root_has_its_password(cluster):
+    async with as_root(cluster) as client:
+        assert await client.kv.get("kept")
+    cluster.assert_healthy_and_unchanged("etcd-0")
+
+
+async def test_the_password_of_root_is_changed_in_its_file(cluster):
+    cluster.run("backup", "save")
+    password_file(cluster).write_text("second \n")
+    cluster.run("status")
+    cluster.run("ctl", "--", "get", "kept")
+    assert cluster.run_and_kill("after:1", "apply", "--yes").code == KILLED
+    password_file(cluster).write_text("third\r\n")
+    cluster.run("apply", "--yes")
+    await assert_root_has_its_password(cluster)
+
+    cluster.run("restore", "latest", "--yes")  # with the first password
+    assert "password of root" in cluster.run("doctor", code=None).out
+    cluster.run("apply", "--yes")
+    await assert_root_has_its_password(cluster)
+
+
+async def test_a_refused_login_is_not_a_lost_quorum(cluster):
+    file, pid = password_file(cluster), cluster.members()
+    right = file.read_text()
+    file.with_suffix(".json").unlink()  # as in the state directories of earlier releases
+    file.write_text("wrong\n")
+    for command in ("status", "doctor", "apply --yes", "up", "backup save", "recover quorum --yes"):
+        ended = cluster.run(*command.split(), code=None)
+        said = " ".join((ended.out + ended.err).split())
+        assert ended.code and "no quorum" not in said and "start etcd-0" not in said, said
+        assert command.startswith("recover") or "passwords/root" in said, said
+    assert cluster.members() == pid
+    cluster.run("down", "--yes")
+    assert "passwords/root" in cluster.run("up", code=6).err
+
+    for password in (right, "new\n"):  # as the advice says
+        file.write_text(password)
+        cluster.run("apply", "--yes")
+    await assert_root_has_its_password(cluster)

@@ -17,8 +17,9 @@ from etcdpilot import diagnosing
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import NOT_SHOWN, diagnose
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.answers import Alarm, AlarmType, Header
+from etcdpilot.model.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.certificates import AuthoritySpec
 from etcdpilot.model.codes import EXPLANATIONS
 from etcdpilot.model.evidence import ClusterEvidence, Consumer, LivenessProbe
@@ -484,6 +485,11 @@ FAULTS: dict[str, Fault] = {
             *(dead(n, denied=Unknown("No user was given.", "Log in.")) for n in (1, 2, 3))
         ),
         "AUTH-004",
+        "cluster",
+    ),
+    "a restore has disabled authentication": (
+        cluster_evidence(**desired({}, auth=AuthDifferences((OPEN,), Remedy("Enable it.")))),
+        "AUTH-005",
         "cluster",
     ),
     "members talk over http": (

@@ -9,6 +9,7 @@ import asyncio
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying.consumers import read_settings_file
@@ -30,10 +31,11 @@ from etcdpilot.model.users import ROOT, Login, UserSpec, operator_user
 from etcdpilot.rendering.consumer_commands import check_command, stopped_command
 from etcdpilot.state.users import (
     digest_of,
+    keep_root_password,
     note_checked,
     note_login,
     provide_password,
-    root_password,
+    root_passwords,
 )
 
 if TYPE_CHECKING:
@@ -111,11 +113,15 @@ async def set_login(user: UserSpec, context: StepContext, *, new: bool) -> None:
     auth, state = auth_of(context), context.state
     by_password = user.login is Login.PASSWORD or user.name == ROOT
     password = provide_password(state, user) if by_password else ""
+    if user.name == ROOT:  # after an interruption, its file may be edited again
+        keep_root_password(state, password, works=False)
     if not (new and await is_added(user.name, password, auth)):
         # The old password must not work any more once the user has a certificate.
         await auth.change_password(user.name, password or secrets.token_urlsafe(24))
         if by_password and not await accepts(user.name, password, auth):
             await create_again(user, password, auth)
+    if user.name == ROOT:
+        keep_root_password(state, password, works=True)
     note_login(state, user.name, digest_of(context.recorded.cluster_id, password))
 
 
@@ -290,5 +296,5 @@ async def disable_again(context: StepContext) -> None:
         await auth_of(context).disable()
     except EtcdpilotError:
         await context.connection.close()
-        context.connection.log_in_as(ROOT, root_password(context.state))
+        context.connection.log_in_as(ROOT, partial(root_passwords, context.state))
         await auth_of(context).disable()

@@ -16,7 +16,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.membership import MemberState
 from etcdpilot.model.observation import EtcdObservation
 from etcdpilot.observing.causes import FoundCause, Outlook
-from etcdpilot.observing.members import ask, ask_only, membership
+from etcdpilot.observing.members import ask, ask_only, membership, require_login
 from etcdpilot.observing.peer_rejection import diagnose_peer_rejection
 from etcdpilot.observing.services import why_not_running
 
@@ -53,6 +53,7 @@ async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator
                 require_one_cluster(names, observed, context)
                 context.note_observation(observed)
                 return
+            require_login(observed.refusing.items())
             now = context.clock.monotonic()
             why.ask(silent)
             if why.is_told():

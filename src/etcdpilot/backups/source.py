@@ -11,7 +11,7 @@ from etcdpilot.model.answers import MemberStatus
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.membership import LAGGING
-from etcdpilot.observing.members import note_cluster
+from etcdpilot.observing.members import denial, note_cluster, require_login
 
 ANSWER_SECONDS = 3.0
 
@@ -26,6 +26,7 @@ async def choose_source(connection: ClusterConnection) -> str:
     answers = {name: status.value for name, status in statuses.items() if isinstance(status, Known)}
     candidates = {name: status for name, status in answers.items() if not status.is_learner}
     if not candidates:
+        require_login(statuses.items())
         whys = "\n".join(
             f"{name}: {status.why}"
             for name, status in statuses.items()
@@ -65,7 +66,7 @@ async def statuses_of(connection: ClusterConnection) -> Mapping[str, Known[Membe
             answer = await status
             return note_cluster(connection, name, answer) or Known(answer)
         except ClusterFailed as error:
-            return Unknown(error.why or error.what)
+            return denial(error.why or error.what, connection)
 
     names = list(connection.endpoints)
     return dict(zip(names, await asyncio.gather(*(of(name) for name in names)), strict=True))

@@ -9,14 +9,14 @@ import click
 from etcdpilot.console.advice import shown
 from etcdpilot.console.dialog import Question, confirm, confirm_name
 from etcdpilot.console.text import clean
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.restore_steps import PrepareData
 
 if TYPE_CHECKING:
     from etcdpilot.model.cluster import ClusterSpec
     from etcdpilot.model.plans import Plan
-    from etcdpilot.model.restoring import Restore
+    from etcdpilot.model.restoring import Restore, RestoreSource
     from etcdpilot.workflows.opening import ClusterContext
 
 
@@ -88,13 +88,24 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
         lines.append("The data from before was kept on the hosts:")
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
     lines += (clean(shown(each)) for each in programs or (others,))
-    if wanted.auth is not None:
-        lines.append(
-            shown(
-                Remedy(
-                    "Its users and passwords are those of the backup. To correct them:",
-                    Command("apply"),
-                )
-            )
-        )
+    if restore is not None and (about_auth := auth_text(wanted, restore.source)):
+        lines.append(shown(about_auth))
     return "\n".join(lines)
+
+
+def auth_text(wanted: ClusterSpec, source: RestoreSource) -> Remedy:
+    tokens = "Restart clients that log in with a password: calls with a token from before the restore can hang."
+    lines: list[Advice] = [tokens] if source.auth_enabled else []
+    if differences := source.differences_from(wanted.auth):
+        lines += [
+            "! Authentication does not match the cluster file:",
+            *(f"  {clean(each)}" for each in differences.sentences),
+            differences.remedy,
+        ]
+    elif source.auth_enabled and wanted.auth is not None:
+        lines += [
+            Remedy(
+                "The passwords are those of the backup. To set the present ones:", Command("apply")
+            )
+        ]
+    return Remedy(*lines)

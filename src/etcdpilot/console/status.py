@@ -75,6 +75,8 @@ def suggested_commands(status: Status, wanted: ClusterSpec) -> list[Remedy]:
     """What to type if members of the cluster file are down or absent. Empty if none is."""
     if status.returned:
         return []  # `worst_text` says it
+    for refused in status.observed.refusing.values() if status.observed else ():
+        return [Remedy(refused.remedy).indented("  ")]
     down = [
         row.name
         for row in status.members

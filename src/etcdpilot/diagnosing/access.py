@@ -10,6 +10,7 @@ from etcdpilot.diagnosing.membership import is_local
 from etcdpilot.diagnosing.options import is_on, options_of
 from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.observation import LoginRefused
 from etcdpilot.model.sentences import listed
 
 
@@ -78,9 +79,15 @@ def without_certificates(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
+def refused_login(evidence: ClusterEvidence) -> LoginRefused | None:
+    statuses = (each.status for each in evidence.members)
+    return next((each for each in statuses if isinstance(each, LoginRefused)), None)
+
+
 def denied(evidence: ClusterEvidence) -> Iterator[Finding]:
     """etcd's own users are on, and it tells this one nothing."""
     reasons = {each.denied.why: each.denied.remedy for each in evidence.members if each.denied}
+    refused = refused_login(evidence)
     for why, remedy in reasons.items():
         yield Finding(
             "AUTH-004",
@@ -88,8 +95,21 @@ def denied(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             why,
             "The members run, but this client is not allowed to read their state.",
-            remedy + " For example: --user root",
+            refused.remedy if refused else remedy + " For example: --user root",
         )
 
 
-RULES = (denied, open_to_every_client, open_to_peers, without_certificates)
+def differs_from_file(evidence: ClusterEvidence) -> Iterator[Finding]:
+    desired = evidence.desired
+    if desired and desired.auth and not desired.is_changing:
+        yield Finding(
+            "AUTH-005",
+            Severity.WARNING if desired.auth.by_hand else Severity.ERROR,
+            CLUSTER,
+            "Authentication is not as the cluster file says.",
+            " ".join(desired.auth.sentences),
+            desired.auth.remedy,
+        )
+
+
+RULES = (denied, differs_from_file, open_to_every_client, open_to_peers, without_certificates)

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from datetime import timedelta
 
+from etcdpilot.diagnosing.access import refused_login
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     Standing,
@@ -68,7 +69,7 @@ def lost_data(evidence: ClusterEvidence) -> Iterator[Finding]:
 def refused(evidence: ClusterEvidence) -> Iterator[Finding]:
     """What keeps `apply` from doing its work, unless the finding of a member that is down or of an
     alarm tells it."""
-    if evidence.desired is None:
+    if evidence.desired is None or refused_login(evidence):
         return
     fine = (Standing.WORKING, Standing.ONLY_PEERS)
     ailing = [each.name for each in evidence.members if standing(each, evidence) not in fine]

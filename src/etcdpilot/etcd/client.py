@@ -13,13 +13,12 @@ from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.connections import Connections
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.etcd.login import TokenLogin
+from etcdpilot.etcd.login import Password, TokenLogin
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.auth import Auth
     from etcdpilot.etcd.cluster import Cluster
-    from etcdpilot.etcd.cluster_connection import Password
     from etcdpilot.etcd.kv import Kv
     from etcdpilot.etcd.leases import Leases
     from etcdpilot.etcd.maintenance import Maintenance

@@ -14,12 +14,11 @@ from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import Client
+    from etcdpilot.etcd.login import Password
     from etcdpilot.model.advice import Advice
 
 CONNECT_SECONDS = 0.8
 BeforeChange = Callable[[], Awaitable[None]]
-# A function is called at each login, and returns all that may be right, the most likely first.
-Password = str | Callable[[], tuple[str, ...]]
 WAIT = 0.1
 
 

@@ -12,16 +12,16 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.errors import Denied, Rejected
 from etcdpilot.etcd.methods import AUTHENTICATE, RpcMethod
 
-if TYPE_CHECKING:
-    from etcdpilot.etcd.cluster_connection import Password
+# A function is called at each login, and returns all that may be right, the most likely first.
+Password = str | Callable[[], tuple[str, ...]]
 
 
 class SendsCalls(Protocol):

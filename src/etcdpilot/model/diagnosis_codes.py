@@ -474,4 +474,11 @@ DIAGNOSES: dict[str, Explanation] = {
         "Nothing else can be checked.",
         "Log in as a user with the role root: " + Command("doctor --user root") + ".",
     ),
+    "AUTH-005": Explanation(
+        "Authentication differs from the cluster file",
+        "It is enabled or disabled against the cluster file, or users, roles or passwords differ. A restore brings back "
+        "those of the backup.",
+        "Clients are refused, or have access that they should not have.",
+        "Describe the users under `auth` in the cluster file, and run `etcdpilot apply`.",
+    ),
 }

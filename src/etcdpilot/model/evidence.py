@@ -15,6 +15,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from datetime import datetime
 
     from etcdpilot.model.answers import Alarm, MemberEntry, MemberStatus
+    from etcdpilot.model.auth_differences import AuthDifferences
     from etcdpilot.model.comparison import Digest
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.handshakes import Handshake
@@ -159,6 +160,7 @@ class DesiredState:
     is_changing: bool = False  # a command changes the cluster at this moment
     needs_directory: bool = False  # new releases of etcd come from a directory that the user names
     restoring: str = ""  # the command that has stopped the old cluster, and is not finished
+    auth: AuthDifferences | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -156,6 +156,10 @@ class HostObservation:
         return self.service.active == "activating"
 
     @property
+    def is_stopping(self) -> bool:
+        return self.service.is_stopping
+
+    @property
     def is_up(self) -> bool:
         """Whether it runs, or soon will."""
         return self.runs or self.is_starting or self.service.active == "active"
@@ -188,6 +192,12 @@ class HostObservation:
 
 
 @dataclass(frozen=True, slots=True)
+class LoginRefused(Unknown):
+    """In place of a member's status. etcd checks a login only after a linearizable read, so the
+    member runs, and has a quorum."""
+
+
+@dataclass(frozen=True, slots=True)
 class EtcdObservation:
     """The answers of etcd. For a member without a status, the reason."""
 
@@ -203,6 +213,14 @@ class EtcdObservation:
         own = found.get(name, Unknown("it is not in the member list"))
         before = found.get(earlier(name))
         return before if isinstance(own, Unknown) and isinstance(before, Known) else own
+
+    @property
+    def refusing(self) -> dict[str, LoginRefused]:
+        """The members that refuse the login. Empty if another one accepts it: then they are of
+        another cluster."""
+        if any(isinstance(status, Known) for _, status in self.statuses):
+            return {}
+        return {name: each for name, each in self.statuses if isinstance(each, LoginRefused)}
 
     @property
     def returned(self) -> tuple[ReturnedMember, ...]:

@@ -12,7 +12,9 @@ from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.auth_differences import AuthDifferences, auth_differences
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.users import AuthObservation, AuthSpec
 from etcdpilot.model.versions import Version
 
 V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
@@ -93,6 +95,14 @@ class RestoreSource:
     seen: int = 0  # the highest revision that the cluster is known to have reached
     bump: int = 0  # what takes the revision of its last record above that; 0 to keep it
     accepted_loss: tuple[str, ...] = ()  # what it lacks of the logs of survivors, in sentences
+    auth: AuthObservation | None = None  # None in the records of earlier releases
+    auth_was_enabled: bool = False  # in the cluster that it replaces, if that is known
+
+    def differences_from(self, wanted: AuthSpec | None) -> AuthDifferences | None:
+        """Except for passwords, of which a snapshot has only hashes."""
+        if self.auth is None:
+            return None
+        return auth_differences(wanted, self.auth, was_enabled=self.auth_was_enabled)
 
     def revision_after(self, bump: int) -> int:
         """At which a cluster begins that is restored with this bump."""

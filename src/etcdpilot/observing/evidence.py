@@ -34,6 +34,7 @@ from etcdpilot.observing.members import (
     DECIDING_SECONDS,
     LONGEST_SECONDS,
     cause_of,
+    denial,
     member_list,
     own_status,
     read_a_key,
@@ -101,7 +102,10 @@ async def look_within(
         if name in returned:
             return MemberEvidence(name, str(endpoint), status=returned[name])
         ways[str(endpoint)] = endpoint
-        return await ask_member(name, endpoint, client, context, within)
+        member = await ask_member(name, endpoint, client, context, within)
+        if member.denied and isinstance(member.status, Unknown):
+            return replace(member, status=denial(member.status.why, connection))
+        return member
 
     given, entries, alarms = await asyncio.gather(
         asyncio.gather(*(ask(name, endpoint) for name, endpoint in connection.endpoints.items())),

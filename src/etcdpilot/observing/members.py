@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Set
+from collections.abc import Iterable, Set
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -18,7 +18,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import earlier, retired
 from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.observation import EtcdObservation
+from etcdpilot.model.observation import EtcdObservation, LoginRefused
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.returned import BEFORE, OfFormerCluster
 from etcdpilot.model.versions import PATTERN as RELEASE
@@ -211,6 +211,8 @@ async def status(
             read_a_key(pinned, within),
             return_exceptions=True,
         )
+        if isinstance(answer, Denied) and read is None:
+            return denial(cause_of(answer), connection)
         if isinstance(answer, BaseException):
             raise answer
         if former := note_cluster(connection, name, answer):
@@ -231,6 +233,8 @@ async def status_then_read(
     pinned = connection.client().at(connection.endpoints[name])
     try:
         answer = await own_status(pinned, within)
+    except Denied:
+        return await status(connection, name, within)
     except ClusterFailed as error:
         return unanswered(error)
     if former := note_cluster(connection, name, answer):
@@ -244,6 +248,22 @@ async def status_then_read(
     except ClusterFailed as error:
         return Unknown(unread(answer, error))
     return Known(answer)
+
+
+def denial(cause: str, connection: ClusterConnection) -> Unknown:
+    """`cause`: etcd's message. Other refusals, such as of an old token, pass by themselves."""
+    if connection.if_refused and "authentication failed" in cause:
+        return LoginRefused("it refuses the password of root", connection.if_refused)
+    if connection.if_refused and "user name is empty" in cause and not connection.user:
+        return LoginRefused("it wants the password of root", connection.if_refused)
+    return Unknown(cause)
+
+
+def require_login(statuses: Iterable[tuple[str, Known[MemberStatus] | Unknown]]) -> None:
+    """ClusterFailed if a member refuses the login: waiting or starting it would not help."""
+    for name, each in statuses:
+        if isinstance(each, LoginRefused):
+            raise ClusterFailed(f"{name} runs, but {each.why}.", remedy=each.remedy)
 
 
 def note_cluster(
@@ -338,10 +358,11 @@ def membership(roster: Roster, observed: EtcdObservation, recorded: RecordedStat
         remembered = (
             [called(roster, *member) for member in recorded.member_ids] if recorded.formed else []
         )
-        return Membership.from_states(dict.fromkeys(remembered, MemberState.DOWN))
-    return Membership.from_states(
-        {roster.name_of(entry): state_of(entry, observed) for entry in observed.members.value}
-    )
+        states = dict.fromkeys(remembered, MemberState.DOWN)
+    else:
+        states = {roster.name_of(each): state_of(each, observed) for each in observed.members.value}
+    voting = (name for name in observed.refusing if states.get(name) is MemberState.DOWN)
+    return Membership.from_states(states | dict.fromkeys(voting, MemberState.VOTING))
 
 
 def called(roster: Roster, name: str, member_id: str) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 
@@ -34,13 +35,14 @@ from etcdpilot.state.records import (
     LAST_RUNS,
     NEW_OPERATOR,
     OPERATOR_CERTIFICATE,
+    PASSWORDS,
     SCHEDULES,
     Identity,
     damaged,
 )
 from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities, beside_place, ended_rotation
-from etcdpilot.state.users import root_password
+from etcdpilot.state.users import root_passwords
 
 _FACTS: dict[str, AuthorityKept] = {}
 
@@ -72,7 +74,7 @@ def remember(state: StateFolder, identity: Identity) -> RecordedState:
         tried=identity.tried,
         clients=issued_clients(state),
         last_runs=tuple(sorted(state.read(LAST_RUNS).items())),
-        has_root_password=bool(root_password(state)),
+        has_root_password=bool(root_passwords(state)),
         members_back_up=state.read(SCHEDULES).members,
         paused=paused_programs(state),
         all_authorities=all_authorities(state),
@@ -174,9 +176,20 @@ def open_connection(
         former_ids=former_ids(state),
         avoided=may_have_missed_a_restore(state, own),
     )
-    if (plain_before or not wanted.encrypted) and (password := root_password(state)):
-        connection.log_in_as(ROOT, password)  # a certificate says who we are only with TLS
+    if plain_before or not wanted.encrypted:  # a certificate says who we are only with TLS
+        connection.if_refused = password_remedy(state.root / PASSWORDS[ROOT].name)
+        if root_passwords(state):
+            connection.log_in_as(ROOT, partial(root_passwords, state))
     return connection
+
+
+def password_remedy(file: Path) -> Remedy:
+    return Remedy(
+        f"Write the password that root has in the cluster into {file}, with mode 0600. After a restore, that is "
+        "the one from the time of the backup. Then let etcdpilot keep a copy of it:",
+        Command("apply"),
+        "From then on you can change the password in this file.",
+    )
 
 
 def former_ids(state: StateFolder) -> frozenset[str]:

@@ -21,9 +21,12 @@ from etcdpilot.libs.snapshot.trailer import read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.answers import Access, Permission
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.restoring import Programs, RestoreSource
 from etcdpilot.model.revisions import BUMP, RevisionFloor
+from etcdpilot.model.users import AuthObservation, RoleSpec
+from etcdpilot.observing.users import grant_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +82,24 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
         programs=programs,
         seen=seen,
         bump=bump,
+        auth=stored_auth(tables),
+        auth_was_enabled=tables.auth_enabled,
     )
+
+
+def stored_auth(tables: Tables) -> AuthObservation:
+    roles = (
+        RoleSpec(
+            role.name,
+            tuple(
+                grant_of(Permission(Access(each.kind), each.key, each.range_end))
+                for each in role.permissions
+            ),
+        )
+        for role in tables.roles
+    )
+    users = ((user.name, user.roles) for user in tables.users)
+    return AuthObservation(tables.auth_enabled, tuple(roles), tuple(users))
 
 
 def in_words(alarm: StoredAlarm) -> str:

@@ -77,6 +77,36 @@ def grant_of(permission: Permission) -> Grant:
     return Grant(permission.access, key, end)
 
 
+async def ask_whether_enabled(connection: ClusterConnection) -> bool | None:
+    """None if etcd does not say it."""
+    if not await connection.listening():
+        return None
+    try:
+        async with asyncio.timeout(DECIDING_SECONDS):
+            return await is_enabled(connection.client().auth)
+    except Denied:
+        return True
+    except (ClusterFailed, TimeoutError):
+        return None
+
+
+async def with_other_passwords(
+    wanted: ClusterSpec, found: AuthObservation, connection: ClusterConnection, state: StateFolder
+) -> tuple[str, ...]:
+    """Users that cannot log in with the password in their file. Only those are tried whose password
+    was not set in this cluster."""
+    users = (operator_user(wanted.encrypted), *(wanted.auth.users if wanted.auth else ()))
+    due = set(found.logins_due) & dict(found.users).keys() if found.enabled else set()
+    refused = []
+    for user in users:
+        if user.name in due and (password := password_of(state, user)):
+            try:
+                await connection.client().auth.check_password(user.name, password)
+            except ClusterFailed as error:
+                refused += [user.name] if isinstance(error, Denied) else []
+    return tuple(refused)
+
+
 async def is_enabled(client: Auth) -> bool:
     try:
         return (await client.status()).enabled

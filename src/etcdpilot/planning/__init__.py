@@ -207,6 +207,7 @@ def stop_plan(inputs: PlanningInput, because: str) -> Plan:
     steps = [stop(running, because)] if running else []
     without: OptOuts = {
         "ownership": "Only members of this cluster stop, whatever else is on their hosts.",
+        "login": "Only the hosts are needed.",
         "stopped majority": "The user has asked to stop the cluster.",
     }
     unseen = not_reached(inputs.observed, frozenset())

@@ -26,6 +26,7 @@ from etcdpilot.platforms.choosing import platform_of
 
 WITHOUT: OptOuts = {
     "ownership": "`is_ours` decides for each host, also without the state directory.",
+    "login": "Only the hosts are needed.",
     "stopped majority": "The user has asked to end the cluster.",
 }
 

@@ -27,6 +27,7 @@ from etcdpilot.planning.ownership import (
 from etcdpilot.planning.proof import (
     alarm_refusals,
     full_disk_refusals,
+    login_refusals,
     planned_steps,
     quorum_refusals,
     stopped_majority_refusals,
@@ -36,6 +37,7 @@ from etcdpilot.planning.v2_api import v2_warnings
 Steps = tuple[Step, ...]
 CheckName = Literal[
     "ownership",
+    "login",
     "hosts",
     "cluster ID",
     "learners",
@@ -65,6 +67,7 @@ class GeneralCheck:
 # all other refusals would be guesses, so the plan has none.
 PREMISES = (
     GeneralCheck("ownership", EVERY_PLAN, lambda inputs, _: ownership_refusals(inputs)),
+    GeneralCheck("login", EVERY_PLAN, login_refusals),
     GeneralCheck("hosts", EVERY_PLAN, unreachable_host_refusals),
 )
 CHECKS = (

@@ -42,15 +42,27 @@ def alarm_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Ref
         )
 
 
+def login_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """Without a login, the member list, the leader and the alarms are unknown."""
+    if refusing := inputs.observed.etcd.refusing:
+        name, refused = next(iter(refusing.items()))
+        yield Refusal(
+            f"etcdpilot cannot log in to {inputs.wanted.name}.",
+            f"{name} runs and has a quorum, but {refused.why}.",
+            refused.remedy,
+        )
+
+
 def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
     """Members that do not answer this machine may still answer their clients, unless they say that
-    they have no leader."""
+    they have no leader, or are shutting down."""
     voters, hosts = inputs.observed.membership.voters, inputs.observed.reachable
     running = {
         name
         for name in voters
         if name in hosts
         and hosts[name].runs
+        and not hosts[name].is_stopping
         and inputs.observed.etcd.status(name) != Unknown(NO_LEADER)
     }
     for step in steps:

@@ -95,6 +95,8 @@ def restore_plan(before: PlanningInput, restore: Restore) -> Plan:
     if refusals := tuple(refused(inputs)):
         return plan_of(formed, refusals=refusals)
     without: OptOuts = {"stopped majority": "The user has asked to replace the running cluster."}
+    if not inputs.begun:
+        without = {**without, "login": "The users of the old cluster are replaced, too."}
     return plan_of(formed, restore_steps(inputs), warnings=warnings(inputs), without=without)
 
 
@@ -295,6 +297,7 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
             + Command("member replace {} HOST", restore.lost[0])
         )
     yield from source.accepted_loss
+    yield from auth_warnings(inputs)
     yield from earlier_host_warnings(inputs.wanted)
     if not restore.bump:
         yield (
@@ -312,6 +315,19 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
                 "quota-backend-bytes if the members raise NOSPACE"
             )
             return
+
+
+def auth_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    """A snapshot brings its own users, and whether authentication is enabled."""
+    source = inputs.restore.source
+    if differences := source.differences_from(inputs.wanted.auth):
+        yield Remedy(
+            "After the restore, authentication is as in the backup, not as in the cluster file:",
+            *(f"  {each}" for each in differences.sentences),
+            "You can correct this when the restore is complete. " + differences.remedy,
+        )
+    if source.auth_enabled and inputs.restore.verb == "restore":
+        yield "All users get the passwords back that they had when the backup was taken."
 
 
 def earlier_host_warnings(wanted: ClusterSpec) -> Iterator[Advice]:

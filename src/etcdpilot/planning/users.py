@@ -14,6 +14,7 @@ from etcdpilot.model.cluster import PLAIN_NAME, ClusterSpec
 from etcdpilot.model.consumer_steps import UpdateConsumer
 from etcdpilot.model.consumers import Program
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.member_steps import UpdateMember
 from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.step_facts import Trait
@@ -29,6 +30,7 @@ from etcdpilot.model.user_steps import (
 )
 from etcdpilot.model.users import ROOT, AuthObservation, AuthSpec, Login, RoleSpec, operator_user
 from etcdpilot.model.versions import Version
+from etcdpilot.planning.encryption import needs_tls_migration
 
 # etcd#21538
 WITHOUT_MEMBER_LIST = (Version(3, 4, 42), Version(3, 5, 28), Version(3, 6, 9))
@@ -59,9 +61,22 @@ def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]
     last += removals(inputs, auth, observed)
     if auth.enabled and not (observed.enabled and observed.checked):
         last.append(EnableAuthentication(tuple(each.title for each in inputs.wanted.consumers)))
-    updates = [place for place, step in enumerate(steps) if isinstance(step, UpdateConsumer)]
-    place = updates[0] if updates else len(steps)
+    to_http = changes_to_http(inputs)  # from its first restart on, a certificate is no login
+
+    def needs_users(step: Step) -> bool:
+        return isinstance(step, UpdateConsumer) or (to_http and is_part_of_restart(step))
+
+    place = next((place for place, step in enumerate(steps) if needs_users(step)), len(steps))
     return (*steps[:place], *first, *steps[place:], *last)
+
+
+def changes_to_http(inputs: PlanningInput) -> bool:
+    return not inputs.wanted.encrypted and needs_tls_migration(inputs)
+
+
+def is_part_of_restart(step: Step) -> bool:
+    """The peer URL of a member changes right before its restart."""
+    return isinstance(step, UpdateMember) or Trait.PAUSES_MEMBER in step.traits
 
 
 def role_changes(auth: AuthSpec, observed: AuthObservation) -> Iterator[UserStep]:
@@ -206,7 +221,7 @@ def member_backup_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         )
 
 
-def password_warnings(steps: Iterable[Step]) -> Iterator[str]:
+def password_warnings(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Advice]:
     """etcd accepts only one password for each user."""
     changed = tuple(
         quoted(step.user)
@@ -216,7 +231,15 @@ def password_warnings(steps: Iterable[Step]) -> Iterator[str]:
         and not step.new
         and step.user != ROOT
     )
-    if changed:
+    if changed and changes_to_http(inputs):
+        yield Remedy(
+            f"Over http, clients cannot log in with a certificate. So the password of {listed(changed)} is set first, "
+            "before any member restarts. It is in `passwords/` in the state directory, unless the user has a `password-file`.",
+            "To prepare the clients, answer no. Set tls.mode back, give these users `login: password`, and run:",
+            Command("apply"),
+            "Their certificates keep working. When all clients have their passwords, turn TLS off again.",
+        )
+    elif changed:
         yield (
             f"The password of {listed(changed)} is set again. If it differs from the present one, programs cannot log in "
             "until they have it. Those under `consumers` get it in this run, right after the change."
@@ -244,7 +267,7 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advi
             + " afterwards."
         )
     if wanted.auth.enabled:
-        yield from password_warnings(steps)
+        yield from password_warnings(inputs, steps)
     stopping = any(
         isinstance(step, EnableAuthentication) or Trait.PAUSES_MEMBER in step.traits
         for step in steps

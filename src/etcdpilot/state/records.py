@@ -156,6 +156,10 @@ CLIENTS = Record[tuple[IssuedClient, ...]](
 REQUESTS = Family("requests", r"[\w.-]+\.(crt|csr|key)")  # wait for a signature
 IMPORTED = Family("imported", r"[\w.-]+\.(crt|csr|key)")  # signed, and in use
 PASSWORDS = Family("passwords", r"[^/]+")
+# Those that root has had, the last one that worked first. No file of a user has a dot in its name.
+ROOT_PASSWORDS = Record[tuple[str, ...]](
+    "passwords/root.json", tuple[str, ...], (), if_damaged=None
+)
 LOGINS = Record("logins.json", KnownLogins, KnownLogins(), if_damaged=None)
 
 # ---- operations ----

@@ -17,9 +17,10 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.users import ROOT, AuthSpec, Login, UserSpec
 from etcdpilot.state.declaring import Record
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.records import LOGINS, PASSWORDS
+from etcdpilot.state.records import LOGINS, PASSWORDS, ROOT_PASSWORDS
 
 NO_PASSWORD = ""
+MOST_KEPT = 10  # etcd needs a tenth of a second to refuse each
 
 
 def password_record(user: str) -> Record[bytes | None]:
@@ -81,9 +82,24 @@ def provide_password(state: LockedState, user: UserSpec) -> str:
     return created
 
 
-def root_password(state: StateFolder) -> str:
-    """Empty before etcdpilot has enabled authentication."""
-    return (state.read(password_record(ROOT)) or b"").decode().strip()
+def root_passwords(state: StateFolder) -> tuple[str, ...]:
+    """Those that root may have in the cluster: the last one that worked, the one in its file, which
+    the user may have edited, and earlier ones, which a restore brings back. Empty before etcdpilot
+    has enabled authentication."""
+    kept = state.read(ROOT_PASSWORDS)
+    return tuple(filter(None, dict.fromkeys((*kept[:1], wanted_root_password(state), *kept[1:]))))
+
+
+def wanted_root_password(state: StateFolder) -> str:
+    return (state.read(password_record(ROOT)) or b"").decode(errors="replace").rstrip("\r\n")
+
+
+def keep_root_password(state: LockedState, password: str, *, works: bool) -> None:
+    """Without `works`, it is about to be set, and the present one stays the first."""
+    before = state.read(ROOT_PASSWORDS)
+    kept = tuple(dict.fromkeys((*before[: 0 if works else 1], password, *before)))[:MOST_KEPT]
+    if password and kept != before:
+        state.write(ROOT_PASSWORDS, kept)
 
 
 def digest_of(cluster_id: str, password: str) -> str:

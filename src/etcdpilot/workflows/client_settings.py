@@ -10,7 +10,6 @@ from etcdpilot.model.users import ROOT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import PASSWORDS
 from etcdpilot.state.users import password_of
-from etcdpilot.workflows.etcdctl import root_login
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
@@ -58,4 +57,5 @@ def find_certificate(
 
 def root_password_file(chosen: SelectedCluster) -> Path | None:
     """Without TLS, clients log in with this password if the cluster has users."""
-    return chosen.state.absolute() / PASSWORDS[ROOT].name if root_login(chosen, ()) else None
+    file = chosen.state.absolute() / PASSWORDS[ROOT].name
+    return file if not chosen.wanted.encrypted and file.exists() else None

@@ -34,6 +34,7 @@ from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts, 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
     from etcdpilot.model.answers import MemberStatus
+    from etcdpilot.model.auth_differences import AuthDifferences
     from etcdpilot.model.cluster import ClusterSpec, MemberSpec, Roster
     from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
     from etcdpilot.model.files import Files
@@ -130,7 +131,7 @@ async def diagnose_cluster(
     from etcdpilot.observing.recorded_state import remember
     from etcdpilot.rendering.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
-    from etcdpilot.workflows.opening import with_others
+    from etcdpilot.workflows.opening import with_others, with_users_observed
 
     known = with_recent_certificates(earlier)
     recorded = with_others(context, remember(context.state, context.identity))
@@ -150,6 +151,7 @@ async def diagnose_cluster(
     )
     observed = observation_of(context.wanted.roster, evidence, hosts, recorded)
     inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
+    inputs = await with_users_observed(context, inputs)
     found = [(name, host.value) for name, host in hosts if isinstance(host, Known)]
     every_host = dict(found) | {machine.name: host for machine, host in old_hosts.items()}
     texts = {name: {file.path: file.text for file in host.files} for name, host in found}
@@ -159,7 +161,7 @@ async def diagnose_cluster(
         hosts=tuple(with_cause(name, host) for name, host in hosts),
         consumers=tuple(x for name, each in texts.items() for x in consumers_in(name, each)),
         probes=tuple(x for name, each in texts.items() for x in probes_in(name, each)),
-        desired=desired_state(context, inputs),
+        desired=replace(desired_state(context, inputs), auth=await compare_auth(context, inputs)),
         findings=(*certificates, *still_installed(old_hosts, context.wanted, recorded)),
         returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
         certificates_at=known.certificates_at if known else evidence.now,
@@ -260,6 +262,31 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         interrupted="" if is_changing else unfinished,
         is_changing=is_changing,
     )
+
+
+async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDifferences | None:
+    from etcdpilot.model.auth_differences import auth_differences
+    from etcdpilot.model.users import AuthObservation
+    from etcdpilot.observing.users import ask_whether_enabled, with_other_passwords
+    from etcdpilot.state.restores import last_restore
+
+    wanted, users, connection = context.wanted, inputs.observed.users, context.connection
+    if isinstance(users, Known):
+        others = await with_other_passwords(wanted, users.value, connection, context.state)
+        return auth_differences(wanted.auth, users.value, was_enabled=False, other_passwords=others)
+    if not inputs.observed.membership.quorum.holds:
+        return None
+    enabled = await ask_whether_enabled(connection)
+    if enabled is None or (wanted.auth is not None and wanted.auth.enabled == enabled):
+        return None
+    found, restore = AuthObservation(enabled), last_restore(context.state)
+    if (
+        restore is not None
+        and restore.source.auth_was_enabled != restore.source.auth_enabled == enabled
+    ):
+        return auth_differences(wanted.auth, found, was_enabled=not enabled)
+    differences = auth_differences(wanted.auth, found, was_enabled=False)
+    return differences and replace(differences, by_hand=wanted.auth is None)
 
 
 def returned_members(

@@ -22,7 +22,7 @@ from etcdpilot.releases.etcdctl import (
     require_v2,
 )
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.users import root_password
+from etcdpilot.state.users import root_passwords, wanted_root_password
 from etcdpilot.workflows.selected import SelectedCluster, need_credentials
 
 
@@ -52,11 +52,19 @@ async def avoided_members(chosen: SelectedCluster) -> frozenset[str]:
         return context.connection.avoided
 
 
-def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[str, str]:
+async def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[str, str]:
     """Without TLS, etcdpilot logs in with a password if the cluster has users."""
     if chosen.wanted.encrypted or any(word.startswith("--user") for word in arguments):
         return {}
-    password = root_password(StateFolder(chosen.state.absolute()))
+    state = StateFolder(chosen.state.absolute())
+    password = next(iter(root_passwords(state)), "")
+    if password != wanted_root_password(state):  # etcdctl tries only one
+        from etcdpilot.observing.members import ask
+        from etcdpilot.workflows import opening
+
+        async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+            await ask(context.connection)
+            password = context.connection.accepted_password or password
     return {"ETCDCTL_USER": ROOT, "ETCDCTL_PASSWORD": password} if password else {}
 
 
@@ -133,7 +141,7 @@ async def run_through_hosts(
             ),
             argv[1:],
         )
-        settings |= root_login(chosen, argv[1:])
+        settings |= await root_login(chosen, argv[1:])
         child = await asyncio.create_subprocess_exec(*argv, env={**variables, **settings})
         while True:
             # Ctrl-C reaches both processes. etcdctl handles it, and its exit code is returned.
@@ -191,6 +199,9 @@ def run_etcdctl(chosen: SelectedCluster, arguments: Sequence[str]) -> NoReturn:
     settings = leave_to_user(
         client_environment(target, chosen.wanted.version, use_v2=use_v2), arguments
     )
-    settings |= root_login(chosen, arguments)
+    if not chosen.wanted.encrypted:
+        import asyncio
+
+        settings |= asyncio.run(root_login(chosen, arguments))
     # The process itself becomes etcdctl: its input, output and exit code are etcdctl's own.
     os.execve(tool, [tool, *arguments], {**variables, **settings})

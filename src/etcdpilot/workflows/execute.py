@@ -39,6 +39,7 @@ from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.runs import RunRecord, recorded
+from etcdpilot.state.users import keep_root_password
 from etcdpilot.workflows import opening, operations
 from etcdpilot.workflows.locking import hosts_locked, keep_findings
 from etcdpilot.workflows.machines import note_machines
@@ -258,6 +259,7 @@ async def run_stage(
     first, last = await follow_plans(
         context, change, dialog, agreed, record, edits=file.differs, shows_empty=shows_empty
     )
+    keep_root_password(state, context.connection.accepted_password, works=True)
     steps = len(context.done)
     status: Status | None
     if change.goal is not Goal.MATCH_FILE:

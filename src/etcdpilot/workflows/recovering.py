@@ -77,7 +77,13 @@ async def settle_above_all_revisions(
     await require_unchanged(before)
     terms = Terms(without_checksum=not before.has_checksum)
     again = await judged_source(Path(before.path), before.name, terms, floor)
-    return settle(context, replace(again, accepted_loss=before.accepted_loss), options)
+    return settle(
+        context,
+        replace(
+            again, accepted_loss=before.accepted_loss, auth_was_enabled=before.auth_was_enabled
+        ),
+        options,
+    )
 
 
 def is_far_above(restore: Restore, seen: int) -> bool:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.observing.restoring import Terms, judged_source
+from etcdpilot.observing.users import ask_whether_enabled
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RESTORE
 from etcdpilot.state.restores import begun, keep_fetched, note_restore, unfinished
@@ -59,6 +60,9 @@ class SnapshotRestore:
             self.source = await judged_source(
                 self.snapshot.path, self.snapshot.name, self.snapshot.terms, floor
             )
+            if context.wanted.auth is None:
+                enabled = await ask_whether_enabled(context.connection)
+                self.source = replace(self.source, auth_was_enabled=bool(enabled))
         self.restore = await recovering.settle_above_all_revisions(
             context, self.source, self.options
         )
