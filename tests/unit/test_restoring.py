@@ -510,7 +510,7 @@ async def test_a_drill_succeeds_although_the_store_can_only_be_read(
     monkeypatch.setattr("etcdpilot.backups.catalogue.mark_proved", refuse)
     store, chosen = SimpleNamespace(url="file:///mnt"), SimpleNamespace(state=tmp_path)
     finder: Any = SimpleNamespace(where=SimpleNamespace(store=store, chosen=chosen))
-    await record_success(finder, tmp_path / "copy.db", MANIFEST.proved(TAKEN))
+    await record_success(finder, "latest", MANIFEST.proved(TAKEN))
     assert "not recorded in file:///mnt: Read-only file system." in capsys.readouterr().err
 
 
@@ -521,7 +521,7 @@ async def test_a_drill_of_a_file_succeeds_although_its_disk_can_only_be_read(
     refuse = MagicMock(side_effect=OSError(errno.EROFS, "Read-only file system"))
     monkeypatch.setattr("etcdpilot.files.writing.write_private", refuse)
     nothing: Any = None
-    await record_success(nothing, tmp_path / "copy.db", MANIFEST.proved(TAKEN))
+    await record_success(nothing, str(tmp_path / "copy.db"), MANIFEST.proved(TAKEN))
     assert "copy.json: Read-only file system." in capsys.readouterr().err
 
 

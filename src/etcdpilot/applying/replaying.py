@@ -18,6 +18,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from etcdpilot.files.writing import writing
 from etcdpilot.hosts.data import indexes
 from etcdpilot.hosts.wal import commit_all, forget_snapshots_after
 from etcdpilot.hosts.wal_extent import has_all_entries_after
@@ -109,6 +110,7 @@ def seal(database: Path, snapshot: Path) -> None:
     """A snapshot is a database with its SHA-256 at the end."""
     digest = hashlib.sha256()
     with (
+        writing(snapshot),
         database.open("rb") as source,
         os.fdopen(os.open(snapshot, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file,
     ):

@@ -17,6 +17,7 @@ from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.services import leaders, stop_leader_last
 from etcdpilot.applying.waits import answers
 from etcdpilot.backups.comparing import hash_of_member
+from etcdpilot.files.writing import writing
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.raising import write_raised
@@ -75,9 +76,10 @@ async def as_its_tool_needs_it(restore: Restore, context: StepContext) -> AsyncI
         return
     copy = (recovery_folder(context.state) / "raised.snapshot").absolute()
     try:
-        await asyncio.to_thread(
-            write_raised, Path(restore.source.path), copy, restore.first_revision
-        )
+        with writing(copy):
+            await asyncio.to_thread(
+                write_raised, Path(restore.source.path), copy, restore.first_revision
+            )
         source = replace(
             restore.source, path=str(copy), size=copy.stat().st_size, has_checksum=True
         )

@@ -12,6 +12,7 @@ from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import save_to_store
 from etcdpilot.backups.source import choose_source
 from etcdpilot.etcd.errors import Rejected
+from etcdpilot.files.writing import writing
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
@@ -121,7 +122,7 @@ async def stored_members(name: str, file: Path, context: StepContext) -> tuple[S
     listening = await connection.listening(only=(name, earlier(name)))
     place = earlier(name) if listening == {earlier(name)} else name
     stream = connection.client().at(connection.endpoints[place]).maintenance.snapshot()
-    with file.open("wb") as draft:
+    with writing(file), file.open("wb") as draft:
         async for chunk in stream:
             draft.write(chunk)
     with BoltFile.open(file) as database:

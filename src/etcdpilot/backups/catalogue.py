@@ -11,13 +11,15 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shutil
 import tempfile
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
+from etcdpilot.files.writing import writing
 from etcdpilot.libs.snapshot.values import MANIFEST_FORMAT, Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import quoted
@@ -113,16 +115,21 @@ async def finish_deletions(store: SnapshotStore, stored: StoredBackups) -> None:
 
 
 @asynccontextmanager
-async def fetched(store: SnapshotStore, name: str) -> AsyncIterator[Path]:
-    """A temporary copy of the file `name` on this machine."""
-    descriptor, path = _temporary_file(store)
+async def fetched(store: SnapshotStore, name: str, size: int = 0) -> AsyncIterator[Path]:
+    """A temporary copy of the file `name`, which has `size` bytes, on this machine."""
+    descriptor, path = _temporary_file(store, size)
     try:
-        with os.fdopen(descriptor, "wb") as file:
+        with writing(Path(path)), os.fdopen(descriptor, "wb") as file:
             async for chunk in store.get(name):
                 await asyncio.to_thread(file.write, chunk)
         yield Path(path)
     finally:
         Path(path).unlink(missing_ok=True)
+
+
+def is_copy(snapshot: Path) -> bool:
+    """Whether a backup of a store was `fetched`, and is not read in place."""
+    return not manifest_path(snapshot).exists()
 
 
 def manifest_path(snapshot: Path) -> Path:
@@ -134,12 +141,12 @@ def manifest_bytes(manifest: Manifest) -> bytes:
     return json.dumps(manifest.to_json(), indent=2).encode() + b"\n"
 
 
-def _temporary_file(store: SnapshotStore) -> tuple[int, str]:
+def _temporary_file(store: SnapshotStore, size: int) -> tuple[int, str]:
     """In the store if possible, because /tmp is often too small for a snapshot."""
-    try:
-        return tempfile.mkstemp(prefix="etcdpilot-", suffix=".db", dir=store.drafts())
-    except (StoreFailed, OSError):  # this user can only read the store
-        return tempfile.mkstemp(prefix="etcdpilot-", suffix=".db")
+    with suppress(StoreFailed, OSError):  # this user may only be able to read the store
+        if (drafts := store.drafts()) and shutil.disk_usage(drafts).free > size:
+            return tempfile.mkstemp(prefix="etcdpilot-", suffix=".db", dir=drafts)
+    return tempfile.mkstemp(prefix="etcdpilot-", suffix=".db")
 
 
 async def _try_manifest(store: SnapshotStore, name: str, gate: asyncio.Semaphore) -> Manifest | str:

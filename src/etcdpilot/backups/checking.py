@@ -19,10 +19,9 @@ from etcdpilot.backups.catalogue import (
 )
 from etcdpilot.backups.comparing import compared_with
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, require_name
+from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.files.permissions import is_trusted
 from etcdpilot.libs.snapshot.values import Expected, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
@@ -70,20 +69,20 @@ async def backups(store: SnapshotStore, cluster: str) -> StoredBackups:
 
 @asynccontextmanager
 async def snapshot_named(
-    word: str, store: SnapshotStore, cluster: str, *, in_place: bool = False
+    word: str, store: SnapshotStore, cluster: str
 ) -> AsyncIterator[tuple[Path, Manifest]]:
-    """A temporary copy of a backup in the store. `word`: its name, or `latest`.
+    """A backup in the store, as a file on this machine. `word`: its name, or `latest`.
 
-    `in_place`: the file itself, if it is on this machine and no other user can change it. A copy of
-    gigabytes slows down the members that share the disk.
+    It is read where it is if possible: its disk may be full, and a copy of gigabytes slows down the
+    members that share the disk. Otherwise this is a temporary copy.
     """
     manifest = await _manifest_named(word, store, cluster)
-    if in_place and isinstance(store, DirectoryStore):
-        path = store.root / require_name(manifest.snapshot_name)
-        if path.is_file() and is_trusted(path):
-            yield path, manifest
-            return
-    async with fetched(store, manifest.snapshot_name) as copy:
+    if isinstance(store, DirectoryStore):
+        with store.in_place(manifest.snapshot_name) as path:
+            if path is not None:
+                yield path, manifest
+                return
+    async with fetched(store, manifest.snapshot_name, manifest.size) as copy:
         yield copy, manifest
 
 

@@ -8,25 +8,28 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import fcntl
 import io
 import os
 import secrets
 import shutil
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
 from etcdpilot.backups.interface import (
     CHUNK,
     AlreadyThere,
+    InUse,
     NotThere,
     StoredFile,
     StoreFailed,
     require_name,
 )
-from etcdpilot.files.permissions import make_directory
+from etcdpilot.files.permissions import is_trusted, make_directory
+from etcdpilot.files.writing import NO_ROOM
 
 DRAFTS = ".drafts"
 STALE_SECONDS = 24 * 3600
@@ -71,8 +74,20 @@ class DirectoryStore:
     async def delete(self, name: str) -> None:
         path = self._place(name)
         with self._failures(f"delete {name}"):
-            await asyncio.to_thread(path.unlink)
+            with _locked(path, fcntl.LOCK_EX) as is_free:
+                if not is_free:
+                    raise InUse(self.url, f"{name} is being read by another command.")
+                await asyncio.to_thread(path.unlink)
             await asyncio.to_thread(_flush_directory, path.parent)
+
+    @contextmanager
+    def in_place(self, name: str) -> Iterator[Path | None]:
+        """The path of a file, which is not deleted while the block runs. None if it is missing, or
+        if other users can change it."""
+        path = self._place(name)
+        with _locked(path, fcntl.LOCK_SH) as is_held:
+            is_file = path.is_file() and not path.is_symlink()
+            yield path if is_held and is_file and is_trusted(path) else None
 
     async def require_usable(self) -> None:
         self.drafts()
@@ -150,8 +165,8 @@ class DirectoryStore:
             raise NotThere(self.url, f"Could not {doing}.", why=_reason(error)) from None
         except OSError as error:
             remedy = (
-                "Free some space there, and run this again. Incomplete files are removed."
-                if _is_full(error)
+                f"Free some space in {self.root}, and run this again. Incomplete files are removed."
+                if error.errno in NO_ROOM
                 else ""
             )
             raise StoreFailed(
@@ -170,6 +185,20 @@ def give_name(draft: Path, path: Path) -> None:
         ) from None
     draft.unlink(missing_ok=True)
     _flush_directory(path.parent)
+
+
+@contextmanager
+def _locked(path: Path, kind: int) -> Iterator[bool]:
+    """False only if another process has the lock: some file systems have no locks."""
+    with ExitStack() as stack:
+        is_held = True
+        try:
+            descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+            stack.callback(os.close, descriptor)
+            fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
+        except OSError as error:
+            is_held = not isinstance(error, BlockingIOError)
+        yield is_held
 
 
 def _sweep(drafts: Path) -> None:
@@ -236,10 +265,6 @@ def _flush_directory(path: Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
-
-
-def _is_full(error: OSError) -> bool:
-    return error.errno in (errno.ENOSPC, errno.EDQUOT)
 
 
 def _reason(error: OSError) -> str:

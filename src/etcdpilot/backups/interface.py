@@ -35,6 +35,10 @@ class NoBucket(NotThere):
     """The bucket does not exist. etcdpilot does not create buckets."""
 
 
+class InUse(StoreFailed):
+    """Another command reads the file, so it is not deleted."""
+
+
 class AlreadyThere(Refused):
     """A file with this name exists, and is not overwritten."""
 
@@ -75,7 +79,7 @@ class SnapshotStore(Protocol):
         ...
 
     async def delete(self, name: str) -> None:
-        """NotThere if it does not exist."""
+        """NotThere if it does not exist; InUse if another command reads it in place."""
         ...
 
     async def require_usable(self) -> None:

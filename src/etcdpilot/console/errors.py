@@ -3,7 +3,6 @@ terminal."""
 
 from __future__ import annotations
 
-import errno
 import json
 import os
 import sys
@@ -13,8 +12,9 @@ import click
 from etcdpilot.console.advice import selection
 from etcdpilot.console.suggestions import completed
 from etcdpilot.console.text import clean, indented, more_about, wrapped
+from etcdpilot.files.writing import NO_ROOM, no_room
 from etcdpilot.model.advice import Remedy, remedy_fields, rendered
-from etcdpilot.model.errors import EtcdpilotError, HostFailed, InternalError, SpecError
+from etcdpilot.model.errors import EtcdpilotError, InternalError, SpecError
 from etcdpilot.model.selection import Selection
 
 
@@ -41,18 +41,10 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
         click.echo(f"  {more_about([error.promise])}", err=True)
 
 
-NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
-
-
 def unforeseen(error: Exception) -> EtcdpilotError:
     """The error for an unexpected exception: a full disk, a file without permission, or a bug."""
     if isinstance(error, OSError) and error.errno in NO_ROOM:
-        return HostFailed(
-            "this machine",
-            f"{error.filename or 'A file'} could not be written.",
-            why=f"{error.strerror}.",
-            remedy="Free some space, then run the same command again to continue.",
-        )
+        return no_room(str(error.filename2 or error.filename or usual_places()), error)
     if isinstance(error, OSError) and error.filename is not None:
         return SpecError(
             f"{error.filename} cannot be used.",
@@ -64,6 +56,17 @@ def unforeseen(error: Exception) -> EtcdpilotError:
         why=f"{type(error).__name__}: {error}",
         remedy=f"The traceback is in {save_traceback(error)}; please report it. Running the same command again is safe.",
     )
+
+
+def usual_places() -> str:
+    """For a write that has not named its file."""
+    import shutil
+    import tempfile
+    from pathlib import Path
+
+    places = filter(Path.is_dir, (Path.cwd(), Path(tempfile.tempdir or "/tmp"), Path.home()))
+    free = (f"{each} ({shutil.disk_usage(each).free >> 20} MiB free)" for each in places)
+    return f"The output, or a file in {' or '.join(free)},"
 
 
 def save_traceback(error: Exception) -> str:

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import HostFailed, SpecError
+
+NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,8 +28,6 @@ def find_owner(text: str) -> Owner:
     is none."""
     import grp
     import pwd
-
-    from etcdpilot.model.errors import SpecError
 
     user, _, group = text.partition(":")
     try:
@@ -79,6 +82,26 @@ def write_private(
         if isinstance(error, OSError) and error.filename is None:
             error.filename = str(path)  # errors of writing, such as a full disk, have no file name
         raise
+
+
+@contextmanager
+def writing(path: Path) -> Iterator[None]:
+    """Names `path` if its disk is full: errors of writing to an open file have no file name."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno in NO_ROOM:
+            raise no_room(str(error.filename or path), error) from error
+        raise
+
+
+def no_room(path: str, error: OSError) -> HostFailed:
+    return HostFailed(
+        "this machine",
+        f"{path} could not be written.",
+        why=f"{error.strerror}.",
+        remedy="Free some space on its disk, then run the same command again to continue.",
+    )
 
 
 def write_again(path: Path, data: bytes) -> None:

@@ -22,7 +22,7 @@ from pathlib import Path
 
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.sudo import caller_in
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.writing import NO_ROOM, no_room, write_private, writing
 from etcdpilot.hosts.data import look_at_data
 from etcdpilot.hosts.freeing import Installation
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
@@ -194,7 +194,8 @@ class LocalHost:
         from etcdpilot.hosts.copying import copy_here
 
         try:
-            await asyncio.to_thread(copy_here, Path(path), into)
+            with writing(into):
+                await asyncio.to_thread(copy_here, Path(path), into)
         except OSError as error:
             raise self._failed(f"The data of {self.name} could not be copied", error) from error
 
@@ -281,6 +282,8 @@ class LocalHost:
         return ServiceObservation(fragment, True, "inactive", "", 0, last_lines(self.log))
 
     def _failed(self, what: str, error: Exception) -> HostFailed:
+        if isinstance(error, OSError) and error.errno in NO_ROOM:
+            return no_room(str(error.filename or self.home), error)
         why = getattr(error, "strerror", None) or str(error)
         return HostFailed(
             self.name,

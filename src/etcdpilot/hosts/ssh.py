@@ -10,6 +10,7 @@ from pathlib import Path
 
 import asyncssh
 
+from etcdpilot.files.writing import writing
 from etcdpilot.hosts import copying, freeing, install, look, moving, restoring, snapshots, write
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
@@ -279,8 +280,9 @@ class SshHost:
     async def copy_data(self, path: str, into: Path) -> None:
         unpacking = copying.Unpacking(into)
         try:
-            await self.shell.pour("copying its data", copying.COPY, path, into=unpacking.feed)
-            await asyncio.to_thread(unpacking.end)
+            with writing(into):
+                await self.shell.pour("copying its data", copying.COPY, path, into=unpacking.feed)
+                await asyncio.to_thread(unpacking.end)
         except (OSError, tarfile.TarError) as error:
             raise self._failed("its data could not be copied", f"{error}.") from error
 

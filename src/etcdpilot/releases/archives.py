@@ -22,7 +22,7 @@ from urllib.parse import urlsplit
 from urllib.request import Request, url2pathname
 
 from etcdpilot.files.permissions import is_trusted, make_private_directory, require_trusted
-from etcdpilot.files.writing import write_private
+from etcdpilot.files.writing import write_private, writing
 from etcdpilot.model.cluster import Archive
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.progress import Progress, report
@@ -87,7 +87,7 @@ def fetch(address: str, to: Path, patience: Patience, what: str = "") -> None:
     sees."""
     try:
         stream = open_address(address) if local_path(address) else open_remote(address, patience)
-        with stream, to.open("wb") as file:
+        with stream, writing(to), to.open("wb") as file:
             copy(address, stream, file, what)
     except (OSError, ValueError) as error:
         raise not_fetched(address, error) from error

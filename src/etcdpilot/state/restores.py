@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.permissions import make_directory
+from etcdpilot.files.writing import writing
 from etcdpilot.model.operations import OpenOperation, OperationKind
 from etcdpilot.model.restoring import Former, Restore
 from etcdpilot.state.directory import LockedState, StateFolder
@@ -53,7 +54,7 @@ def keep_fetched(state: LockedState, fetched: Path) -> Path:
         os.link(fetched, temporary)
     except OSError:
         handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(handle, "wb") as target, fetched.open("rb") as source:
+        with writing(kept), os.fdopen(handle, "wb") as target, fetched.open("rb") as source:
             shutil.copyfileobj(source, target, 1 << 20)
     temporary.replace(kept)
     return kept.absolute()

@@ -109,19 +109,33 @@ async def prune(
     every: bool = False,
 ) -> tuple[tuple[Kept, ...], tuple[Manifest, ...]]:
     """The backups that the policy keeps, and the others, which are deleted if `delete`. It applies
-    only to those that a schedule has taken, unless `every`."""
+    only to those that a schedule has taken, unless `every`. Those stay that a command reads, or an
+    interrupted restore needs."""
     from etcdpilot.backups.catalogue import discard_backup, finish_deletions
     from etcdpilot.backups.checking import backups
-    from etcdpilot.planning.retention import expendable, kept
+    from etcdpilot.backups.interface import InUse
+    from etcdpilot.planning.retention import Kept, expendable, kept
+    from etcdpilot.state.restores import unfinished
 
     stored, now = await backups(store, cluster), datetime.now(UTC)
     gone = expendable(stored.backups, policy, now, every=every)
+    restore = unfinished(StateFolder(root))
+    in_use = [
+        each for each in gone if restore and not restore.started and restore.is_of(each.sha256)
+    ]
     if delete:
         await finish_deletions(store, stored)
-        for manifest in gone:
-            await discard_backup(store, manifest.name)
-            forget_backup(StateFolder(root), manifest.name)
-    return kept(stored.backups, policy, now, every=every), gone
+        for manifest in (each for each in gone if each not in in_use):
+            try:
+                await discard_backup(store, manifest.name)
+                forget_backup(StateFolder(root), manifest.name)
+            except InUse:
+                in_use.append(manifest)
+    staying = (
+        *kept(stored.backups, policy, now, every=every),
+        *(Kept(each, ("in use",)) for each in in_use),
+    )
+    return staying, tuple(each for each in gone if each not in in_use)
 
 
 async def restore_as_test(

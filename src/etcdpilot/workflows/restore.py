@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.backups.catalogue import is_copy
 from etcdpilot.observing.restoring import Terms, judged_source
 from etcdpilot.observing.users import ask_whether_enabled
 from etcdpilot.state.directory import StateFolder
@@ -32,8 +33,8 @@ RECOVER_QUORUM = "recover quorum"
 
 @dataclass(frozen=True, slots=True)
 class SnapshotFile:
-    """A snapshot file, and what it is checked against. A file that was `fetched` from a store is
-    kept until the restore is complete."""
+    """A snapshot file, and what it is checked against. If it was `fetched` from a store as a copy,
+    that is kept until the restore is complete."""
 
     path: Path
     name: str
@@ -73,6 +74,7 @@ class SnapshotRestore:
         if (
             self.snapshot is not None
             and self.snapshot.fetched
+            and is_copy(self.snapshot.path)
             and self.restore.source.path == str(self.snapshot.path.absolute())
         ):
             kept = keep_fetched(context.state, self.snapshot.path)

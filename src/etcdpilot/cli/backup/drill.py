@@ -13,6 +13,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import (
     Finder,
+    is_path,
     with_store,
 )
 from etcdpilot.console.documents import fields_of
@@ -71,7 +72,7 @@ async def run_drill(
         found = await restore_as_test(path, label, manifest, cluster, etcd, members)
         at = datetime.now(UTC)
         if found.holds and manifest is not None:
-            await record_success(finder, path, manifest.proved(at))
+            await record_success(finder, name, manifest.proved(at))
     return found, at
 
 
@@ -83,7 +84,7 @@ def find_cluster(finder: Finder) -> SelectedCluster | None:
         return None
 
 
-async def record_success(finder: Finder, path: Path, manifest: Manifest) -> None:
+async def record_success(finder: Finder, name: str, manifest: Manifest) -> None:
     """Write into the manifest that the drill succeeded, for `backup list`. For a backup in the
     store, record it for `status` too."""
     from etcdpilot.backups.catalogue import manifest_bytes, manifest_path, mark_proved
@@ -91,7 +92,8 @@ async def record_success(finder: Finder, path: Path, manifest: Manifest) -> None
     from etcdpilot.files.writing import write_private
     from etcdpilot.workflows.backups import record_verdict
 
-    if manifest_path(path).exists():
+    if is_path(name):
+        path = Path(name)
         try:
             write_private(manifest_path(path), manifest_bytes(manifest))
         except OSError as error:  # such as a disk that can only be read

@@ -55,7 +55,8 @@ async def export_backup(where: KeyCluster, name: str, prefix: bytes, revision: i
     from etcdpilot.console.backup_stores import Finder, opened_snapshot
     from etcdpilot.features.keys.backup_keys import lines_of_backup
 
-    async with Finder(where.file, where.state, None).snapshot(name) as (path, _):
+    finder = Finder(where.file, where.state, os.environ.get("ETCDPILOT_BACKUPS") or None)
+    async with finder.snapshot(name) as (path, _):
         with opened_snapshot(path) as database:
             await print_export(lines_of_backup(database, prefix, revision))
 

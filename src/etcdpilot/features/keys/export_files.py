@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from etcdpilot.features.keys.export_lines import End, Head, Line, Pair, read_line
+from etcdpilot.files.writing import writing
 from etcdpilot.model.errors import SpecError
 
 AT_ONCE = 256
@@ -129,8 +130,9 @@ def _seekable(file: BinaryIO) -> Iterator[BinaryIO]:
         yield file
         return
     with tempfile.TemporaryFile() as copy:
-        shutil.copyfileobj(file, copy)
-        copy.seek(0)
+        with writing(Path(tempfile.gettempdir())):
+            shutil.copyfileobj(file, copy)
+            copy.seek(0)
         yield copy
 
 

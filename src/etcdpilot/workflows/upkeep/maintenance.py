@@ -153,10 +153,7 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     from etcdpilot.workflows.backups import restore_as_test, store_of
 
     store = store_of(cluster.wanted, cluster.root)
-    async with snapshot_named("latest", store, cluster.wanted.name, in_place=True) as (
-        path,
-        manifest,
-    ):
+    async with snapshot_named("latest", store, cluster.wanted.name) as (path, manifest):
         place = (cluster.wanted, cluster.root)
         found = await restore_as_test(path, manifest.name, manifest, place)
         if found.holds:
