@@ -148,6 +148,16 @@ def test_a_host_whose_peer_port_is_closed_is_not_registered_and_joins_once_it_is
     assert set(states(site).values()) == {"voting"} and len(states(site)) == 4
 
 
+@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+def test_the_address_of_a_member_that_could_not_join_is_corrected_in_the_file(site: Site) -> None:
+    wrong, right = site.lab.hosts[3].address, site.lab.hosts[4].address
+    closed_port(site, 3, 2380)
+    said = site.run("member", "add", "etcd-3", wrong, "--yes", code=5).stderr
+    assert "The cluster file lists etcd-3" in said
+    site.edit((wrong, right)).apply()
+    assert set(states(site).values()) == {"voting"} and len(states(site)) == 4
+
+
 def test_impossible_changes_are_refused_before_anything_is_touched(
     site: Site, tmp_path: Path
 ) -> None:

@@ -4,6 +4,7 @@ back as far as etcd allows."""
 from __future__ import annotations
 
 import re
+import shlex
 import ssl
 import urllib.request
 from pathlib import Path
@@ -153,28 +154,41 @@ def options(cluster: Cluster, *pairs: str) -> None:
     cluster.run("apply", "--yes")
 
 
-@long_form
-def test_an_upgrade_to_3_6_is_refused_while_keys_of_the_v2_api_exist(cluster: Cluster):
+def follow_advice_about_v2_data(cluster: Cluster, said: str) -> None:
+    """Run its commands, and edit the options where it says so."""
+    edits, api = iter(("enable-v2: true", "snapshot-count: 1")), {}
+    for line in (each.strip() for each in said.splitlines()):
+        words = (
+            shlex.split(line.replace("KEY", "/seeded"))[1:] if line.startswith("etcdpilot ") else []
+        )
+        if line.endswith(("ETCDCTL_API=2", "ETCDCTL_API")):
+            api = {"ETCDCTL_API": "2"} if line.startswith("export") else {}
+        elif words == ["apply"]:
+            options(cluster, next(edits))
+        elif words[:2] == ["upgrade", "3.6.16"]:
+            cluster.edit("  options: {snapshot-count: 1}\n", "")
+            cluster.run(*words, "--yes")
+        elif words:
+            cluster.run(*words, *(["--yes"] if words[0] == "upgrade" else []), env=api)
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_an_upgrade_to_3_6_says_how_to_remove_keys_of_the_v2_api(cluster: Cluster, is_edited):
     require("3.5.35", "3.6.16")
-    began_with(cluster, "3.5.35")
+    cluster.begin_with(1, "--etcd", str(THERE["3.5.35"] / "etcd"))
     options(cluster, "enable-v2: true")
     assert v2(cluster, "PUT", "seeded", "yes") == 201
-    served = upgrade(cluster, "3.6.16", code=2).err
-    assert "enable-v2 — was removed in etcd 3.6" in served
-    v2(cluster, "DELETE", "seeded")
+    assert "enable-v2 — was removed in etcd 3.6" in upgrade(cluster, "3.6.16", code=2).err
     options(cluster)
-    # The key is deleted and the v2 API is disabled, but the log still contains the requests.
-    left = upgrade(cluster, "3.6.16", code=6).err
-    assert "still has data of the v2 API" in left and "WAL records" in left
-    assert versions(cluster) == {"3.5.35"}, "no member was changed"
-    cluster.edit("3.6.16", "3.5.35")
-    options(cluster, "snapshot-count: 1")
-    for number in range(8):
-        cluster.run("ctl", "--", "put", f"key-{number}", "value")
-    options(cluster)
-    upgrade(cluster, "3.6.16")
+    if is_edited:
+        cluster.edit("3.5.35", "3.6.16")
+    before = cluster.file.read_text()
+    said = upgrade(cluster, "3.6.16", code=6).err
+    assert "still has data of the v2 API" in said
+    assert cluster.file.read_text() == before and versions(cluster) == {"3.5.35"}
+    follow_advice_about_v2_data(cluster, said)
     assert versions(cluster) == {"3.6.16"}
-    cluster.assert_healthy_and_unchanged(*NAMES)
+    cluster.assert_healthy_and_unchanged("etcd-0")
 
 
 @long_form

@@ -294,31 +294,32 @@ def test_a_misspelled_option_gets_a_suggestion_that_the_release_has(written, ver
             V36,
             "is not an option of etcd; did you mean quota-backend-bytes?",
         ),
-        ("enable-v2", V36, "was removed in etcd 3.6, and this cluster runs 3.6.14; remove it"),
+        ("enable-v2", V36, "was removed in etcd 3.6, and the cluster file names 3.6.14; remove it"),
         (
             "experimental-corrupt-check-time",
             V37,
-            "was removed in etcd 3.7, and this cluster runs 3.7.1; write corrupt-check-time",
+            "was removed in etcd 3.7, and the cluster file names 3.7.1; write corrupt-check-time",
         ),
         (
             "experimental-initial-corrupt-check",
             V37,
-            "was removed in etcd 3.7, and this cluster runs 3.7.1; write feature-gates: InitialCorruptCheck=true (or false)",
+            "was removed in etcd 3.7, and the cluster file names 3.7.1; "
+            "write feature-gates: InitialCorruptCheck=true (or false)",
         ),
         (
             "debug",
             V35,
-            "was removed in etcd 3.5, and this cluster runs 3.5.30; write log-level: debug",
+            "was removed in etcd 3.5, and the cluster file names 3.5.30; write log-level: debug",
         ),
         (
             "corrupt-check-time",
             V35,
-            "exists from etcd 3.6.0 on, and this cluster runs 3.5.30; write experimental-corrupt-check-time",
+            "exists from etcd 3.6.0 on, and the cluster file names 3.5.30; write experimental-corrupt-check-time",
         ),
         (
             "tls-min-version",
             V34,
-            "exists from etcd 3.4.25 and 3.5.8 on, and this cluster runs 3.4.23; remove it, or use a newer release",
+            "exists from etcd 3.4.25 and 3.5.8 on, and the cluster file names 3.4.23; remove it, or use a newer release",
         ),
     ],
 )

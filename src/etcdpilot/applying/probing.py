@@ -57,12 +57,16 @@ async def probe(step: ProbePeer, context: StepContext) -> AsyncIterator[str]:
     back = [Way(step.member, name, url) for name, urls in step.voters for url in urls]
     async with context.driver(step.member).listening(peer_options(step.member, context)):
         await until_it_listens(step, context)
-        unknown = [
-            name
-            for name in await gather_all(*(walk(way, context) for way in (*there, *back)))
-            if name
-        ]
-    for name in dict.fromkeys(unknown):
+        try:
+            unknown = await gather_all(*(walk(way, context) for way in (*there, *back)))
+        except HostFailed as error:
+            error.advice = Remedy(
+                error.advice,
+                f"The cluster file lists {step.member}. If its address is wrong, correct it there, and run:",
+                Command("apply"),
+            )
+            raise
+    for name in dict.fromkeys(filter(None, unknown)):
         yield f"could not check whether {name} reaches the other members; continuing"
 
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import posixpath
 import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.v2_data import require_no_v2_data
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import save_to_store
 from etcdpilot.backups.source import choose_source
@@ -17,18 +19,19 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.answers import MemberEntry, MemberStatus
 from etcdpilot.model.backups import LastBackup
+from etcdpilot.model.cluster import Directory
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.release_steps import CheckStoredMembership, EnableDowngrade, SaveRaftSnapshots
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps import SaveSnapshot
 from etcdpilot.model.versions import Version
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.members import ask
+from etcdpilot.observing.members import ask, ask_only
 from etcdpilot.state.last_backup import note_backup
 
 if TYPE_CHECKING:
@@ -36,7 +39,6 @@ if TYPE_CHECKING:
 
 PATIENCE = 60.0
 SETTLED_SECONDS = 15.0  # etcd checks the releases of all members every five seconds
-READS = 5  # of a log that is being written
 
 
 async def save_snapshot(step: SaveSnapshot, context: StepContext) -> None:
@@ -89,32 +91,23 @@ async def check_member_tables(step: CheckStoredMembership, context: StepContext)
                     "Then run the same command again.",
                 ),
             )
-        await check_second_store(name, context)
+        first = await way_back(name, context)
+        await require_no_v2_data(name, context.wanted, context.hosts, context.clock, first)
 
 
-async def check_second_store(name: str, context: StepContext) -> None:
-    """ClusterFailed if the member has data of the v2 API, with which etcd 3.6 does not start."""
-    for _ in range(READS):
-        found = await context.driver(name).v2_data()
-        if not isinstance(found, Unknown):
-            break
-        await context.clock.sleep(0.2)
-    if isinstance(found, Absent):
-        return
-    if isinstance(found, Known):
-        raise ClusterFailed(
-            f"{name} still has data of the v2 API. etcd 3.6 would not start with it.",
-            why=f"etcdutl: {found.value}.",
-            remedy="Delete the v2 keys while enable-v2 is on, with etcdctl 3.5 or older and ETCDCTL_API=2. Then replace "
-            "enable-v2 by snapshot-count: 1 in etcd.options, run "
-            + Command("apply")
-            + ", and write a few keys. Remove snapshot-count, and run the same command again.",
-        )
-    raise ClusterFailed(
-        f"Could not check whether {name} has data of the v2 API. etcd 3.6 would not start with it.",
-        why=found.why,
-        remedy="Install all programs of the release that runs there (etcd, etcdctl, etcdutl), then run this again.",
-    )
+async def way_back(name: str, context: StepContext) -> Remedy:
+    """While the cluster file names the new release, every `apply` begins with the upgrade and its
+    checks. So no option can be changed before it names the running release again."""
+    status = (await ask_only(context.connection, (name,))).status(name)
+    release = status.value.version if isinstance(status, Known) else Placeholder("VERSION")
+    command = Command("upgrade {}", release)
+    if isinstance(context.wanted.source, Directory):
+        process = (await context.driver(name).inspect()).process
+        if process and context.wanted.abilities.runs_binaries_in_place:
+            command = command.option("--etcd-dir", posixpath.dirname(process.executable))
+        else:
+            command = command.plus("--etcd-dir DIRECTORY")
+    return Remedy("First set the cluster file back to the release that runs:", command)
 
 
 async def stored_members(name: str, file: Path, context: StepContext) -> tuple[StoredMember, ...]:
@@ -242,9 +235,12 @@ async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> 
             raise ClusterFailed(
                 f"{listed(tuple(late))} did not save a raft snapshot.",
                 why=f"etcd saves one after snapshot-count entries. {written} were written since the last one.",
-                remedy="Lower snapshot-count in etcd.options and run: "
-                + Command("apply")
-                + "\nThen run this again.",
+                remedy=Remedy(
+                    await way_back(step.members[0], context),
+                    "Lower snapshot-count in etcd.options, and run:",
+                    Command("apply"),
+                    "Then upgrade again.",
+                ),
             )
         else:
             await context.clock.sleep(0.25)

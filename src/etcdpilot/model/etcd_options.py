@@ -73,11 +73,11 @@ def why_unavailable(name: str, version: Version | None) -> str:
     if version is None or available(name, version):
         return ""
     if _is_gone(found, version):
-        return f"was removed in etcd {found.until}, and this cluster runs {version}; {_instead(found, version)}"
+        return f"was removed in etcd {found.until}, and the cluster file names {version}; {_instead(found, version)}"
     came = " and ".join(found.since.split())
     other = _name_in(found, version)
     advice = f"write {other}" if other else "remove it, or use a newer release"
-    return f"exists from etcd {came} on, and this cluster runs {version}; {advice}"
+    return f"exists from etcd {came} on, and the cluster file names {version}; {advice}"
 
 
 def translated(options: Mapping[str, str], version: Version) -> dict[str, str]:

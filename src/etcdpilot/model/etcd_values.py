@@ -251,7 +251,7 @@ def _list(option: Option, text: str, version: Version | None) -> str:
         # Earlier releases read the whole text, with its commas, as one name. No client would have
         # matched.
         raise ValueError(
-            f"must be a single word before etcd {option.one_before}, and this cluster runs {version}"
+            f"must be a single word before etcd {option.one_before}, and the cluster file names {version}"
         )
     return ",".join(parts)
 

@@ -218,6 +218,7 @@ class EditedFile:
     text: str
     wanted: ClusterSpec
     warnings: tuple[Problem, ...]
+    wanted_before: ClusterSpec
 
     @property
     def differs(self) -> bool:
@@ -227,12 +228,13 @@ class EditedFile:
 async def read_and_edit(path: Path, state: StateFolder, change: Change) -> EditedFile:
     before = text = read_text(path)
     wanted, warnings = opening.interpret(text, path)
+    wanted_before = wanted
     if change.edit is not None:
         text = await change.edit(CurrentFile(path, before, wanted, state))
         wanted, warnings = opening.interpret(text, path)
     if change.origin is Origin.FIRST_RELEASE:
         wanted = first_release.as_it_read(wanted)
-    return EditedFile(path, before, text, wanted, warnings)
+    return EditedFile(path, before, text, wanted, warnings, wanted_before)
 
 
 async def run_stage(
@@ -251,6 +253,7 @@ async def run_stage(
         if context.lock is not None and (plan.steps or file.differs):
             await context.lock.require()  # it may have been lost while the user was asked
         if file.differs:
+            await operations.check_before_edit(context, plan, file.wanted_before)
             await operations.prepare(context, plan)
         replace_text(file.path, file.before, file.text)
         keep_findings(context)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, StalePlanError
+from etcdpilot.model.membership import MemberState
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.workflows.machines import note_newcomers
@@ -24,6 +25,7 @@ from etcdpilot.workflows.opening import (
 from etcdpilot.workflows.returned import include_returned_hosts
 
 if TYPE_CHECKING:
+    from etcdpilot.model.cluster import ClusterSpec
     from etcdpilot.model.events import Event
     from etcdpilot.model.plans import Plan, PlanningInput
 
@@ -44,6 +46,21 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
 
     await ask_in_own_thread(lambda: unlock(agreed, context.wanted, context.state))
     await fetch_programs(agreed, context.wanted, context.hosts)
+
+
+async def check_before_edit(context: ClusterContext, agreed: Plan, before: ClusterSpec) -> None:
+    """The checks of steps whose cure is a change of options, which needs the cluster file as it was
+    `before`."""
+    from etcdpilot.applying.v2_data import require_no_v2_data
+    from etcdpilot.model.release_steps import CheckStoredMembership
+    from etcdpilot.model.v2_api import REMOVED
+
+    if before.version is None or before.version.line >= REMOVED:
+        return  # the step says how to set the file back
+    for each in agreed.steps:
+        for name in each.step.members if isinstance(each.step, CheckStoredMembership) else ():
+            if agreed.start.state_of(name) is MemberState.VOTING:
+                await require_no_v2_data(name, context.wanted, context.hosts, context.clock)
 
 
 async def apply(

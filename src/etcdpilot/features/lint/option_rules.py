@@ -127,7 +127,7 @@ def missing_in_some_releases(start: EtcdStart, releases: Releases) -> Iterator[L
             Severity.WARNING if ignored or suitable else Severity.ERROR,
             setting.place,
             setting.written,
-            why_unavailable(setting.option, bad[-1]).partition(", and this cluster")[0],
+            why_unavailable(setting.option, bad[-1]).partition(", and the cluster file names")[0],
             f"etcd {named(bad, releases) or bad[-1]} {outcome} it.",
             _advice(setting, bad[-1]),
             named(bad, releases),
