@@ -232,6 +232,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot import planning
     from etcdpilot.planning.building import hardware_shortcomings
     from etcdpilot.planning.data import lost_data
+    from etcdpilot.planning.general_checks import OptOuts, plan_of
     from etcdpilot.planning.open_operations import operation_refusals
     from etcdpilot.state.journal import entries
     from etcdpilot.state.restores import begun
@@ -248,9 +249,13 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     binding = binding_operations(context.state, inputs.observed.membership)
     destroying = [each for each in binding if each.kind is OperationKind.DESTROY]
     refusals = operation_refusals("apply", context.wanted.name, destroying)
-    plan = planning.plan(inputs)
+    if refusals:
+        without: OptOuts = {"ownership": "`destroy` has removed some of the markers that show it."}
+        plan = plan_of(inputs, refusals=refusals, without=without)
+    else:
+        plan = planning.plan(inputs)
     return DesiredState(
-        plan=replace(plan, steps=(), refusals=refusals) if refusals else plan,
+        plan=plan,
         exists=inputs.has_formed,
         being_destroyed=bool(destroying),
         restoring=restore.verb if restore else "",
