@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from etcdpilot.applying import discovery
+from etcdpilot.etcd import discovery
 from etcdpilot.etcd.client import Client
 from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.advice import Command, Remedy

@@ -105,7 +105,7 @@ def new(
     key: str | None,
 ) -> None:
     """Create a token, and print the options for etcd."""
-    from etcdpilot.applying import discovery as making
+    from etcdpilot.etcd import discovery as making
 
     asked = [each for each in (url, v2_keys, endpoints) if each]
     if len(asked) != 1:
