@@ -47,6 +47,7 @@ from etcdpilot.model.restore_steps import (
     SwitchToRestoredCluster,
 )
 from etcdpilot.model.restoring import Former, Restore
+from etcdpilot.model.space_steps import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
 from etcdpilot.model.steps import (
     DisableService,
     EnableServices,
@@ -63,14 +64,7 @@ from etcdpilot.model.steps import (
     StopMembers,
     WriteFiles,
 )
-from etcdpilot.model.upkeep import (
-    CompactHistory,
-    DefragmentMember,
-    DisarmNoSpace,
-    ProveWrite,
-    StartTimers,
-    StopTimers,
-)
+from etcdpilot.model.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.versions import Version
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule

@@ -33,7 +33,7 @@ from etcdpilot.model.membership import Membership
 from etcdpilot.model.observation import EtcdObservation, Observation
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.steps import FreeHosts, WriteFiles
-from etcdpilot.model.upkeep import StartTimers
+from etcdpilot.model.timer_steps import StartTimers
 from etcdpilot.model.user_steps import EnableAuthentication
 from etcdpilot.model.users import AuthSpec
 from etcdpilot.observing.recorded_state import newest_backup

@@ -18,8 +18,8 @@ from etcdpilot.model.member_steps import MoveLeader
 from etcdpilot.model.membership import Membership, MemberState
 from etcdpilot.model.observation import EtcdObservation, Observation
 from etcdpilot.model.plans import Plan
+from etcdpilot.model.space_steps import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
 from etcdpilot.model.steps import RestartMember, SaveSnapshot
-from etcdpilot.model.upkeep import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
 from etcdpilot.planning.proof import full_disk_refusals
 from etcdpilot.planning.space import MIB, Worth, defrag_plan, nospace_plan
 from tests.unit.clusters import cluster, member, planning_input

@@ -53,6 +53,7 @@ from etcdpilot.model.restore_steps import (
     ProveRestored,
     SwitchToRestoredCluster,
 )
+from etcdpilot.model.space_steps import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
 from etcdpilot.model.steps import (
     DisableService,
     EnableServices,
@@ -69,14 +70,7 @@ from etcdpilot.model.steps import (
     StopMembers,
     WriteFiles,
 )
-from etcdpilot.model.upkeep import (
-    CompactHistory,
-    DefragmentMember,
-    DisarmNoSpace,
-    ProveWrite,
-    StartTimers,
-    StopTimers,
-)
+from etcdpilot.model.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.user_steps import (
     DisableAuthentication,
     EnableAuthentication,

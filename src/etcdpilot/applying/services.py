@@ -25,7 +25,7 @@ from etcdpilot.model.steps import (
     StopAndDisable,
     StopMembers,
 )
-from etcdpilot.model.upkeep import StartTimers, StopTimers
+from etcdpilot.model.timer_steps import StartTimers, StopTimers
 from etcdpilot.observing.members import ask
 from etcdpilot.rendering.schedule import script_path
 

@@ -20,7 +20,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.membership import LAGGING
 from etcdpilot.model.restoring import DEFAULT_QUOTA
-from etcdpilot.model.upkeep import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
+from etcdpilot.model.space_steps import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.evidence import quota_in_metrics
 from etcdpilot.observing.members import ask

@@ -44,6 +44,7 @@ from etcdpilot.model.restore_steps import (
     SwitchToRestoredCluster,
 )
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.space_steps import SpaceStep
 from etcdpilot.model.step_facts import (
     HAS_FORMED,
     HasReason,
@@ -53,7 +54,7 @@ from etcdpilot.model.step_facts import (
     Trait,
     stopped,
 )
-from etcdpilot.model.upkeep import Upkeep
+from etcdpilot.model.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.user_steps import UserStep
 
 
@@ -354,6 +355,8 @@ Step = (
     | PauseFailover
     | ResumeFailover
     | RenewClients
-    | Upkeep
+    | SpaceStep
+    | StartTimers
+    | StopTimers
     | UserStep
 )

@@ -8,7 +8,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.steps import Step, WriteFiles
-from etcdpilot.model.upkeep import StartTimers, StopTimers
+from etcdpilot.model.timer_steps import StartTimers, StopTimers
 from etcdpilot.planning.adopted import is_as_found, is_untouched, not_taken_over
 from etcdpilot.planning.files import all_changes
 from etcdpilot.planning.general_checks import plan_of

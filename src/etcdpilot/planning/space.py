@@ -17,8 +17,8 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.membership import LAGGING, MemberState
 from etcdpilot.model.observation import Observation
 from etcdpilot.model.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.space_steps import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
 from etcdpilot.model.steps import SaveSnapshot, Step
-from etcdpilot.model.upkeep import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
 from etcdpilot.model.versions import Version
 from etcdpilot.planning import proof
 from etcdpilot.planning.general_checks import NO_HOST_CHANGES, OptOuts, plan_of

@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from etcdpilot.model.plans import Plan
-from etcdpilot.model.upkeep import DefragmentMember
+from etcdpilot.model.space_steps import DefragmentMember
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs

@@ -12,8 +12,8 @@ from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.rotation import PHASES
+from etcdpilot.model.space_steps import DefragmentMember
 from etcdpilot.model.steps import RestartMember
-from etcdpilot.model.upkeep import DefragmentMember
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster

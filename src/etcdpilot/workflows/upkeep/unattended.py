@@ -13,7 +13,7 @@ from etcdpilot.clusterfile import edit as edit_file
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, mention
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.upkeep import CompactHistory
+from etcdpilot.model.space_steps import CompactHistory
 from etcdpilot.model.upkeep_policy import Action, AutomaticChange, MadeChange, UpkeepPolicy
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import remember_identity

@@ -1,12 +1,10 @@
-"""The steps that look after what is in a cluster, none of which changes who is in it. Part of the
-closed set of `model/steps.py`.
-"""
+"""The steps that free space in the databases. Part of the closed set of `model/steps.py`."""
 
 from __future__ import annotations
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.step_facts import HasReason, KeepsMembership, OfMember, OfMembers, Trait
+from etcdpilot.model.step_facts import HasReason, KeepsMembership, OfMember, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,32 +65,4 @@ class ProveWrite(KeepsMembership):
         return "check that the cluster accepts writes"
 
 
-@dataclass(frozen=True, slots=True)
-class StartTimers(OfMembers, KeepsMembership):
-    """Enabled at boot too. Their units were written before."""
-
-    members: tuple[str, ...]
-    timer: str
-
-    traits = Trait.HARMLESS | Trait.HOUSEKEEPING
-    signs = False
-
-    def __str__(self) -> str:
-        return f"start {self.timer} on {listed(self.members)}"
-
-
-@dataclass(frozen=True, slots=True)
-class StopTimers(OfMembers, KeepsMembership):
-    """What they have saved stays."""
-
-    members: tuple[str, ...]
-    timer: str
-
-    traits = Trait.NONE
-    signs = False
-
-    def __str__(self) -> str:
-        return f"stop {self.timer} on {listed(self.members)} permanently"
-
-
-Upkeep = CompactHistory | DefragmentMember | DisarmNoSpace | ProveWrite | StartTimers | StopTimers
+SpaceStep = CompactHistory | DefragmentMember | DisarmNoSpace | ProveWrite
