@@ -18,6 +18,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.backups import BackupSpec
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Busy, Refused, SpecError, StalePlanError
+from etcdpilot.model.health import Proof
 from etcdpilot.model.issuers import installed_issuer
 from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.member_refs import retired
@@ -62,6 +63,7 @@ from etcdpilot.workflows.timers.installing import install_timer
 from etcdpilot.workflows.timers.jobs import upkeep_job
 from etcdpilot.workflows.timers.scheduling import Installed
 from etcdpilot.workflows.upkeep import repairs
+from etcdpilot.workflows.upkeep.access import LOG_IN
 from etcdpilot.workflows.upkeep.maintenance import renew_certificates
 from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
 from tests.states import writing
@@ -326,6 +328,21 @@ def test_the_password_of_a_proxy_is_not_written_into_the_unit(
     ((job, secrets),) = written
     assert "s3cret" not in service_text(job) and job.environment_file in service_text(job)
     assert secrets["HTTPS_PROXY"].startswith("http://jo:s3cret@")
+
+
+@pytest.mark.parametrize(("what", "is_explained"), [(LOG_IN, True), ("ask the members", False)])
+def test_a_timer_that_cannot_log_in_is_told_about_the_ssh_agent(
+    what: str, is_explained: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def check_access(_: object) -> tuple[Proof]:
+        return (Proof(what, "etcd-1", False, "It failed."),)
+
+    monkeypatch.setattr("etcdpilot.workflows.upkeep.access.check_access", check_access)
+    (tmp_path / "cluster.yaml").write_text(ON_HOSTS)
+    words = ["upkeep", "run", "--scheduled", "--check", "-f", str(tmp_path / "cluster.yaml")]
+    result = CliRunner().invoke(main, words)
+    assert result.exit_code == 1 and "It failed." in result.output
+    assert ("no SSH agent" in result.output) is is_explained
 
 
 def test_a_problem_that_doctor_also_finds_is_shown_once() -> None:

@@ -6,21 +6,9 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.changes import (
-    change_cluster,
-    confirm_removals,
-    maintain,
-)
+from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.endpoints import from_file
-from etcdpilot.console.invocation import (
-    DIFF,
-    EVENTS,
-    FILE,
-    OUTPUT,
-    YES,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, waived
 from etcdpilot.workflows.plan_files import read_plan
 

@@ -11,12 +11,7 @@ import click
 
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import Verbs
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, plural
 
 if TYPE_CHECKING:

@@ -11,12 +11,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Terminal, confirm_name
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting import LOCAL_FOLDER, select_cluster
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused

@@ -7,11 +7,7 @@ import json
 import click
 
 from etcdpilot.console.completion import complete_codes
-from etcdpilot.console.invocation import (
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 
 
 @click.command()

@@ -7,12 +7,7 @@ from dataclasses import asdict
 
 import click
 
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
 
 @click.command()

@@ -20,14 +20,7 @@ from etcdpilot.console.completion import complete_members
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import ExternalCluster, execute_on
 from etcdpilot.console.groups import RenamedOption, Verbs
-from etcdpilot.console.invocation import (
-    CHANGES,
-    ENDPOINTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.looking import look_at_status
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, waived
 from etcdpilot.console.text import columns

@@ -11,12 +11,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import change_cluster as carry_out
 from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
-from etcdpilot.console.invocation import (
-    CHANGES,
-    FILE,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting import NoClusterFile, select_cluster
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy

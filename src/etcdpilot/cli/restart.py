@@ -6,12 +6,7 @@ import click
 
 from etcdpilot.console.changes import maintain
 from etcdpilot.console.completion import complete_members
-from etcdpilot.console.invocation import (
-    CHANGES,
-    FILE,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 
 
 @click.command()

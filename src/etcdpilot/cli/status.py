@@ -11,13 +11,7 @@ from etcdpilot.console import documents
 from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import ExternalCluster
-from etcdpilot.console.invocation import (
-    ENDPOINTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.looking import look_at_status, run_check
 from etcdpilot.model.advice import Command
 from etcdpilot.workflows.selected import SelectedCluster

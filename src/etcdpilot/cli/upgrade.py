@@ -5,12 +5,7 @@ from __future__ import annotations
 import click
 
 from etcdpilot.console.changes import change_cluster, confirm_removals
-from etcdpilot.console.invocation import (
-    CHANGES,
-    FILE,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 
 
 @click.command()

@@ -7,11 +7,7 @@ import json
 import click
 
 from etcdpilot import __version__
-from etcdpilot.console.invocation import (
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 
 
 @click.command()

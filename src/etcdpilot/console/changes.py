@@ -11,10 +11,7 @@ from etcdpilot.console import plans, status
 from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Question, Terminal, confirm_steps, require_named_removals
 from etcdpilot.console.endpoints import ExternalCluster, execute_on
-from etcdpilot.console.invocation import (
-    Format,
-    Invocation,
-)
+from etcdpilot.console.invocation import Format, Invocation
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import SaveSnapshot
 from etcdpilot.workflows.selected import SelectedCluster

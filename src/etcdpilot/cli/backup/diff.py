@@ -8,18 +8,9 @@ import sys
 import click
 
 from etcdpilot.console import backups as views
-from etcdpilot.console.backup_stores import (
-    Finder,
-    opened_snapshot,
-    with_store,
-)
+from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_store
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
 
 @click.command()

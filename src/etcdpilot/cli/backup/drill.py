@@ -11,23 +11,12 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.backup_stores import (
-    Finder,
-    is_path,
-    with_store,
-)
+from etcdpilot.console.backup_stores import Finder, is_path, with_store
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import clean, mark, plural
-from etcdpilot.libs.snapshot.values import (
-    Manifest,
-)
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.selected import SelectedCluster
 

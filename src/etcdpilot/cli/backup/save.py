@@ -10,19 +10,10 @@ import click
 
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
-from etcdpilot.console.backup_stores import (
-    find_where,
-    with_target,
-)
+from etcdpilot.console.backup_stores import find_where, with_target
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.groups import RenamedOption
-from etcdpilot.console.invocation import (
-    ENDPOINTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError

@@ -13,12 +13,7 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.as_root import continue_as_root
 from etcdpilot.console.changes import maintain
 from etcdpilot.console.dialog import ask
-from etcdpilot.console.invocation import (
-    CHANGES,
-    FILE,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting import read
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy

@@ -7,18 +7,9 @@ import asyncio
 import click
 
 from etcdpilot.console import backups as views
-from etcdpilot.console.backup_stores import (
-    Finder,
-    opened_snapshot,
-    with_store,
-)
+from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_store
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
 
 @click.command()

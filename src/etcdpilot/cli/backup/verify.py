@@ -9,25 +9,11 @@ import click
 
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
-from etcdpilot.console.backup_stores import (
-    Finder,
-    is_path,
-    with_store,
-)
+from etcdpilot.console.backup_stores import Finder, is_path, with_store
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
-from etcdpilot.libs.snapshot.values import (
-    Expected,
-    Fault,
-    FaultKind,
-    Verdict,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Verdict
 from etcdpilot.model.errors import SpecError
 
 

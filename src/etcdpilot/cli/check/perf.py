@@ -9,13 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.endpoints import opened
-from etcdpilot.console.invocation import (
-    ENDPOINTS,
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, columns, mark, size
 
 if TYPE_CHECKING:

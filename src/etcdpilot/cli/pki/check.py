@@ -12,11 +12,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.invocation import (
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 
 if TYPE_CHECKING:

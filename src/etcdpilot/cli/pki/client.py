@@ -12,12 +12,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError

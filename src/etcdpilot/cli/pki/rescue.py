@@ -10,15 +10,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Terminal, confirm, confirm_name, confirm_steps
-from etcdpilot.console.invocation import (
-    DIFF,
-    EVENTS,
-    FILE,
-    OUTPUT,
-    YES,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.consumer_steps import UpdateConsumer
 from etcdpilot.model.errors import Refused

@@ -5,13 +5,7 @@ from __future__ import annotations
 import click
 
 from etcdpilot.console.changes import maintain
-from etcdpilot.console.invocation import (
-    CHANGES,
-    ENDPOINTS,
-    FILE,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 
 @click.command()

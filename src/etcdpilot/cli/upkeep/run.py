@@ -18,12 +18,7 @@ from etcdpilot.console.endpoints import (
     from_file,
     opened,
 )
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.looking import find_diagnosis, once
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.maintenance import Task, TaskResult

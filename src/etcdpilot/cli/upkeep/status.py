@@ -10,12 +10,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console import maintenance as texts
 from etcdpilot.console.advice import say
-from etcdpilot.console.invocation import (
-    FILE,
-    OUTPUT,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
 
 @click.command()
