@@ -59,7 +59,7 @@ def arguments_of(user, command, pick):
         case "backup prune":
             return "--keep-last 1"
         case "backup schedule":
-            return "--remove" if option == 3 else "daily --on-members"
+            return "--on-members --remove" if option == 3 else "daily --on-members"
         case "restore":
             return "latest"
         case "recover quorum":
@@ -185,7 +185,11 @@ def fault(user, name, pick):
             user.say(f"{days} days pass")
             world.pass_time(days * DAY)
     world.settle()
-    user.check_promises()
+
+
+def fault_meanwhile(user, name, step, pick):
+    user.say(f"after step {step} of this command:")
+    fault(user, name, pick)
 
 
 def bring_back(user, machines):

@@ -28,25 +28,21 @@ def suggestions(text, *, complete=False):
 
 @lru_cache(4096)
 def parse(words):
-    """The name of the command, and its options. Raises what click raises."""
+    """The name of the command, the values of its options, and the options that it accepts. Options
+    have their long names. Raises what click raises."""
     command, context, rest, names, options = main, None, list(words), [], {}
-    while isinstance(command, click.Group):
+    while True:
         context = click.Context(command, parent=context, obj={})
-        given, rest, _ = command.make_parser(context).parse_args(rest)
-        options |= given
-        name, command, rest = command.resolve_command(context, rest or [""])
+        values, following, _ = command.make_parser(context).parse_args(list(rest))
+        own = {max(each.opts, key=len): values.get(each.name) for each in command.params}
+        options |= {name: value for name, value in own.items() if isinstance(value, str)}
+        if not isinstance(command, click.Group):
+            break
+        name, command, rest = command.resolve_command(context, following or [""])
         names.append(name)
-    context = click.Context(command, parent=context, obj={})
-    given, _, _ = command.make_parser(context).parse_args(list(rest))
-    options |= given
     if not any(map(PLACEHOLDER.fullmatch, rest)):
         command.make_context(names[-1], rest, parent=context.parent)
-    accepted = {each.name for each in command.params}
-    return (
-        " ".join(names),
-        {name: each for name, each in options.items() if isinstance(each, str)},
-        accepted,
-    )
+    return " ".join(names), options, set(own)
 
 
 def why_unusable(words, typed):
@@ -58,9 +54,9 @@ def why_unusable(words, typed):
     except click.ClickException as error:
         return f"does not parse: {error.format_message()}"
     expected = parse(typed)[1]
-    if "endpoints" in options and "endpoints" not in expected:  # an example for clients
+    if "--endpoints" in options and "--endpoints" not in expected:  # an example for clients
         return ""
-    for option in {"file", "state", "endpoints"} & accepted:
+    for option in {"--file", "--state", "--endpoints"} & accepted:
         own, theirs = (
             each.get(option) and Path(each[option]).absolute() for each in (options, expected)
         )

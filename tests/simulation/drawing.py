@@ -26,6 +26,7 @@ FAULTS = {
     "fill": 1,
     "wait": 2,
 }
+DURING_COMMANDS = ("stop", "lose", "reboot", "return")
 
 
 @dataclass(frozen=True)
@@ -38,6 +39,7 @@ class Action:
     pick: int = 0
     killed_at: int = 0
     then: str = ""
+    meanwhile: tuple[str, int] | None = None  # a fault, and the step after which it happens
 
 
 @dataclass(frozen=True)
@@ -60,7 +62,14 @@ def draw(seed):
         # Short commands have a few moments, a rotation has hundreds.
         killed_at = int(2 ** chance.uniform(1, 7.5)) if chance.random() < 0.55 else 0
         then = chance.choice(("", "", "repeat", "advice"))
-        actions.append(Action(weighted(chance, weights), chance.randrange(60), killed_at, then))
+        meanwhile = (
+            (chance.choice(DURING_COMMANDS), chance.randint(1, 6))
+            if chance.random() < 0.2
+            else None
+        )
+        actions.append(
+            Action(weighted(chance, weights), chance.randrange(60), killed_at, then, meanwhile)
+        )
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
 
 
@@ -80,7 +89,7 @@ def simpler(sequence):
     if not sequence.hosts_return:
         yield replace(sequence, hosts_return=True)
     for place, action in enumerate(actions):
-        for name, value in (("killed_at", 0), ("then", ""), ("pick", 0)):
+        for name, value in (("killed_at", 0), ("then", ""), ("meanwhile", None), ("pick", 0)):
             if getattr(action, name) != value:
                 easier = replace(action, **{name: value})
                 yield replace(sequence, actions=(*actions[:place], easier, *actions[place + 1 :]))

@@ -27,7 +27,7 @@ from etcdpilot.model.survivors import LogEnd
 from etcdpilot.model.versions import Version
 from etcdpilot.observing import clock, consumers, handshake, listeners
 from etcdpilot.pki import reading
-from etcdpilot.releases import local_binaries
+from etcdpilot.releases import local_binaries, waiting
 from etcdpilot.rendering import running
 from etcdpilot.workflows import backups
 from tests.simulation.world.connection import MemoryConnection
@@ -87,6 +87,7 @@ def of_etcdpilot(stage):
         local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
         install.hash_in_advance: lambda directory: None,
         v2_api.is_served: lambda connection: asyncio.sleep(0, False),
+        waiting.first_answer: forbidden,
         # Only for speed: these depend on nothing but their arguments.
         running.canonical: lru_cache(4096)(running.canonical),
         reading.read_certificates: lru_cache(512)(reading.read_certificates),
@@ -99,6 +100,10 @@ def of_etcdpilot(stage):
     }
 
 
+def forbidden(*given, **_):
+    raise NotSimulated(f"a download, or a real socket or process: {given[1:2]}")
+
+
 def on_network(stage, kind):
     return lambda self, *given: kind.__init__(self, stage.network, *given)
 
@@ -107,9 +112,6 @@ def of_others(stage):
     """The owner, its attribute, and what takes its place."""
     threads = SimpleNamespace(Thread=InlineThread, Semaphore=threading.Semaphore)
     real_scrypt = scrypt.Scrypt
-
-    def forbidden(*given, **_):
-        raise NotSimulated(f"a real socket or process: {given}")
 
     return (
         (asyncio, "run", stage.run),
@@ -145,16 +147,21 @@ def all_modules():
     return [module for name, module in sys.modules.items() if name.startswith("etcdpilot")]
 
 
+def replace_everywhere(patch, pairs):
+    """Each pair is a function or a value of etcdpilot, and what takes its place."""
+    replaced = {id(real): stand_in for real, stand_in in pairs}
+    for module in all_modules():
+        for name, value in list(vars(module).items()):
+            if id(value) in replaced:
+                patch.setattr(module, name, replaced[id(value)])
+
+
 @contextmanager
 def simulated():
-    modules = all_modules()
+    all_modules()
     with time_machine.travel(EPOCH, tick=False) as traveller, pytest.MonkeyPatch.context() as patch:
         stage = Stage(traveller)
-        replaced = {id(real): stand_in for real, stand_in in of_etcdpilot(stage).items()}
-        for module in modules:
-            for name, value in list(vars(module).items()):
-                if id(value) in replaced:
-                    patch.setattr(module, name, replaced[id(value)])
+        replace_everywhere(patch, of_etcdpilot(stage).items())
         for owner, name, stand_in in of_others(stage):
             patch.setattr(owner, name, stand_in)
         yield stage

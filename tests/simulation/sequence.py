@@ -51,9 +51,17 @@ def live(site, sequence):
 
 def act(user, action):
     command = actions.prepare(user, action)
+    user.check_promises()
     if command is None:
         return
+    if action.meanwhile:
+        fault, steps = action.meanwhile
+        user.meanwhile = [
+            *[None] * (steps - 1),
+            lambda: actions.fault_meanwhile(user, fault, steps, action.pick // 5),
+        ]
     result = user.type(command, action.killed_at)
+    user.meanwhile = []
     if result.code and action.then == "repeat":
         user.type_literally(result.words)
     elif result.code > 0 and action.then == "advice":

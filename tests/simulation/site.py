@@ -88,8 +88,8 @@ class Site:
         os.chdir(self.file.parent if variant.selection == "directory" else self.home)
         self.stage.enter(pickle.loads(world), seed)
 
-    def run(self, words, killed_at=0):
-        return Command(self.stage, self.home, killed_at).run(tuple(words))
+    def run(self, words, killed_at=0, between_steps=lambda: None):
+        return Command(self.stage, self.home, killed_at, between_steps).run(tuple(words))
 
     def read(self):
         document = yaml.load(self.file.read_text(), yaml.CSafeLoader)

@@ -40,17 +40,29 @@ class Keyboard:
 
 
 class Screen(io.StringIO):
+    """Calls `between_steps` whenever a step is shown as done."""
+
     encoding = "utf-8"
+
+    def __init__(self, between_steps):
+        super().__init__()
+        self.between_steps = between_steps
+
+    def write(self, text):
+        count = super().write(text)
+        if text.startswith("✓ ["):
+            self.between_steps()
+        return count
 
 
 class Command(Controller):
     """A killed process cannot clean up, but this one does. So the world ignores it from the moment
     of its death, and its files are put back as they were then."""
 
-    def __init__(self, stage, home, killed_at):
+    def __init__(self, stage, home, killed_at, between_steps):
         """`killed_at`: the number of a moment, or the beginning of the last finished step."""
         self.stage, self.home, self.killed_at, self.moments = stage, home, killed_at, 0
-        self.screen, self.task = Screen(), None
+        self.screen, self.task = Screen(lambda: self.is_dead or between_steps()), None
 
     def moment(self):
         self.moments += 1

@@ -28,7 +28,8 @@ class User:
         self.results = []
         self.counts = Counter()
         self.notes = set()  # for `endings.py`: what has happened that a later issue is about
-        self.export = None  # the last `state export`, and the cluster at that time
+        self.export = None  # the file of the last `state export`
+        self.meanwhile = []  # what happens after each of the next steps, if anything
 
     def say(self, text):
         self.transcript.append(f"# {text}")
@@ -55,7 +56,7 @@ class User:
         before = self.snapshot() if name in LOOKING else None
         self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
         try:
-            result = self.site.run(words, killed_at)
+            result = self.site.run(words, killed_at, self.between_steps)
         except (Endless, NotSimulated) as error:
             raise Failure(f"`{name}`: {type(error).__name__}: {error}") from error
         ending = "killed" if result.code == KILLED else f"exit {result.code}"
@@ -66,6 +67,10 @@ class User:
         if before is not None and (changed := before ^ self.snapshot()):
             raise Failure(f"`{name}` only looks, and has changed {min(changed)[0]}")
         return result
+
+    def between_steps(self):
+        if self.meanwhile and (happen := self.meanwhile.pop(0)):
+            happen()
 
     def announce(self, name, words):
         """Tell the promises what the user agrees to with this command."""

@@ -1,0 +1,110 @@
+"""Each check of the simulation can fail: a sequence that ends well fails with a defect in
+etcdpilot."""
+
+import re
+from typing import NamedTuple
+
+import pytest
+
+from etcdpilot.applying import restoring, services
+from etcdpilot.model import survivors
+from etcdpilot.model.advice import rendered
+from etcdpilot.model.selection import Selection
+from etcdpilot.planning import general_checks
+from etcdpilot.state import paused
+from etcdpilot.workflows import status
+from tests.simulation.drawing import Action, Sequence
+from tests.simulation.replacements import replace_everywhere
+from tests.simulation.sequence import FAILED, HEALTHY, live, shrink
+from tests.simulation.variants import Variant
+
+
+class Defect(NamedTuple):
+    replaced: list  # what etcdpilot has, and what takes its place
+    actions: list
+    problem: str
+    variant: Variant = Variant()
+
+
+async def nothing(*_):
+    pass
+
+
+def status_with_a_note(context, real=status.status_of_cluster):
+    (context.state.root / "looked").write_text("")
+    return real(context)
+
+
+def with_an_unknown_option(advice, selection, **more):
+    return re.sub(r"(member\sreplace)", r"\1 --now", rendered(advice, selection, **more))
+
+
+DEFECTS = {
+    "no general checks": Defect(
+        [(general_checks.CHECKS, ())], [Action("lose", 2), Action("restart")], "The quorum is lost"
+    ),
+    "a recovery takes the oldest data": Defect(
+        [
+            (survivors.most_advanced, lambda found: min(found, key=lambda each: each.index)),
+            (survivors.losses, lambda *_: ()),
+        ],
+        [
+            Action("stop", 1),
+            *(Action("lose", each) for each in (2, 3, 4)),
+            Action("recover quorum"),
+        ],
+        "A recovery has lost acknowledged writes",
+        Variant(members=5),
+    ),
+    "a restore stops no member": Defect(
+        [
+            (services.stop_leader_last, nothing),
+            (restoring.require_gone, nothing),
+            (restoring.require_silence, nothing),
+        ],
+        [Action("restore")],
+        "The data of a running member was moved",
+    ),
+    "a pause is not recorded": Defect(
+        [(paused.note_paused, lambda *_: None)],
+        [Action("restart")],
+        "still paused",
+        Variant(consumers=True),
+    ),
+    "status writes": Defect(
+        [(status.status_of_cluster, status_with_a_note)],
+        [Action("status")],
+        "only looks, and has changed",
+    ),
+    "advice forgets -f": Defect(
+        [(rendered, lambda advice, _, **more: rendered(advice, Selection(), **more))],
+        [Action("wipe")],
+        "selects another cluster",
+        Variant(selection="-f"),
+    ),
+    "advice has an unknown option": Defect(
+        [(rendered, with_an_unknown_option)], [Action("wipe")], "does not parse"
+    ),
+}
+
+
+@pytest.mark.parametrize("name", DEFECTS)
+def test_a_deliberate_defect_is_detected(site, name):
+    defect = DEFECTS[name]
+    sequence = Sequence(defect.variant, tuple(defect.actions), hosts_return=False)
+    assert live(site, sequence).ending == HEALTHY
+    with pytest.MonkeyPatch.context() as patch:
+        replace_everywhere(patch, defect.replaced)
+        run = live(site, sequence)
+    assert run.ending == FAILED and defect.problem in run.problem, run.transcript
+
+
+def test_a_failing_sequence_shrinks_to_what_is_needed(site):
+    needed = Action("wipe")
+    sequence = Sequence(
+        Variant(tls="off"), (Action("defrag", 7, killed_at=3), needed, Action("env"))
+    )
+    with pytest.MonkeyPatch.context() as patch:
+        replace_everywhere(patch, DEFECTS["advice has an unknown option"].replaced)
+        shortest, _ = shrink(site, sequence, live(site, sequence))
+    assert shortest == Sequence(Variant(), (needed,))
