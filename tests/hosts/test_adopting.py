@@ -23,6 +23,7 @@ from tests.extent import LONG, WRITES_PER_SECOND
 from tests.hosts.foreign_layouts import (
     ALLBLUE,
     BY_HAND,
+    CONF,
     KUBEADM,
     PATRONI,
     SERVICES,
@@ -173,6 +174,18 @@ def test_a_quick_start_on_the_loopback_address_grows_into_a_cluster(
     site.run("backup", "save")
     site.run("restore", "latest", "--yes-i-mean", site.name)
     assert site.healthy() and site.has_nothing_to_do()
+
+
+def test_members_read_users_from_certificates_before_authentication_is_enabled(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    three_hosts.clean(1)
+    build(three_hosts.hosts, CONF, ETCD[OLD])  # it has no client-cert-auth
+    site = adopted(Site(three_hosts, tmp_path / "site"), three_hosts.hosts)
+    site.write(site.file.read_text() + "auth: {enabled: true}\n")
+    site.apply("--allow-reduced-redundancy")
+    assert "Authentication Status: true" in site.ctl("auth", "status")
+    assert site.has_nothing_to_do() and site.healthy()
 
 
 def test_a_cluster_whose_file_and_state_are_lost_is_described_again(

@@ -51,6 +51,9 @@ def not_taken_over(name: str, why: str) -> Refusal:
 def comparable(wanted: ClusterSpec, options: Mapping[str, str]) -> dict[str, str]:
     """The options whose difference is a reason to restart such a member."""
     ignored = OF_ETCDPILOT if wanted.tls.issuer.issues_here else OF_ETCDPILOT - CERTIFICATES
+    if wanted.auth is not None and wanted.auth.enabled:
+        # Without it, etcd takes no user from a certificate, and would lock etcdpilot out.
+        ignored -= {"client-cert-auth"}
     return {name: value for name, value in options.items() if name not in ignored}
 
 
