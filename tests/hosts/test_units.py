@@ -21,8 +21,8 @@ from etcdpilot.model.files import AuthorityBundle, FileToWrite, LeafCertificate,
 from etcdpilot.model.observation import Marker
 from etcdpilot.model.versions import Version
 from etcdpilot.pki.authority import issue, make_authority
+from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.certificate_files import certificate_files
-from etcdpilot.rendering.member_files import member_files
 from etcdpilot.rendering.options import InitialCluster, member_options
 from etcdpilot.rendering.running import options_that_differ, running_options
 from lab import Lab

@@ -177,11 +177,13 @@ def first_member(path, adapted=lambda spec: spec):
     """The texts of its files, and what its certificates are made from."""
     from etcdpilot.model.codec import encode
     from etcdpilot.model.observation import Marker
-    from etcdpilot.rendering.member_files import certificate_files, member_files
     from etcdpilot.rendering.options import InitialCluster
 
     package = "clusterfile" if importlib.util.find_spec("etcdpilot.clusterfile") else "spec"
     load = importlib.import_module(f"etcdpilot.{package}.load").load
+    package = "platforms" if importlib.util.find_spec("etcdpilot.platforms") else "rendering"
+    module = importlib.import_module(f"etcdpilot.{package}.member_files")
+    certificate_files, member_files = module.certificate_files, module.member_files
     spec = adapted(load(Path(path).read_text(), "cluster.yaml", "/srv/cluster").spec)
     member = spec.members[0]
     peers = tuple((each.name, each.advertise_peer_urls) for each in spec.members)

@@ -31,7 +31,7 @@ from etcdpilot.model.observation import EtcdObservation, HostObservation, Marker
 from etcdpilot.model.plans import PlanningInput
 from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.model.versions import Version
-from etcdpilot.rendering.member_files import all_files
+from etcdpilot.platforms.member_files import all_files
 from etcdpilot.rendering.options import InitialCluster
 
 PATHS = Paths("/etc/etcd", "/var/lib/etcd", "/usr/local/bin", "/etc/etcd/tls", "/etc/etcd/etcd.env")

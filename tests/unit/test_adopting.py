@@ -52,8 +52,7 @@ from etcdpilot.planning.adopted import comparable
 from etcdpilot.planning.destroying import destroy_plan
 from etcdpilot.planning.rescue import rescue_plan
 from etcdpilot.planning.rotation import renewal_plan, rotation_plan
-from etcdpilot.rendering.member_files import initial_cluster
-from etcdpilot.rendering.options import member_options
+from etcdpilot.rendering.options import initial_cluster, member_options
 from etcdpilot.rendering.running import options_that_differ, running_options
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import MACHINES

@@ -352,7 +352,7 @@ MUTANTS: dict[str, list[tuple[str, object]]] = {
     ],
     "nothing is noted before it is done": [("etcdpilot.applying.engine.execute", without_intent)],
     "files of a cluster that exists say new": [
-        ("etcdpilot.rendering.member_files.initial_cluster", as_if_it_were_new)
+        ("etcdpilot.platforms.member_files.initial_cluster", as_if_it_were_new)
     ],
     "what only a first start reads causes restarts": [
         ("etcdpilot.rendering.running.is_bootstrap_only", lambda option: False)

@@ -24,8 +24,8 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd_options import available
 from etcdpilot.model.files import Text
 from etcdpilot.model.versions import Version
+from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.guard import GUARD
-from etcdpilot.rendering.member_files import member_files
 from etcdpilot.rendering.options import member_options
 from tests.unit.clusters import UNFORMED, cluster, initial
 

@@ -15,7 +15,8 @@ from etcdpilot.model.cluster import (
 )
 from etcdpilot.model.observation import Process
 from etcdpilot.model.versions import Version
-from etcdpilot.rendering.options import flag, member_options, placed, split, variable
+from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.rendering.options import flag, member_options, split, variable
 from etcdpilot.rendering.running import options_that_differ, running_options
 from tests.unit.clusters import cluster, initial, member
 
@@ -149,10 +150,9 @@ def test_the_mixed_style_keeps_discovery_tokens_out_of_flags():
 
 def test_all_options_of_local_members_are_flags():
     spec = cluster(kind=HostKind.LOCAL)
-    environment, flags = placed(
-        spec, spec.members[0], member_options(spec, spec.members[0], initial(spec))
-    )
-    assert not environment and flags["data-dir"] == "/var/lib/etcd"
+    options = member_options(spec, spec.members[0], initial(spec))
+    (script,) = platform_of(spec).service_files(spec.members[0], options)
+    assert all(f"--{name}=" in script.content.text for name in options)
 
 
 def test_with_two_cas_common_names_are_not_checked():

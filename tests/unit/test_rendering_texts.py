@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 from etcdpilot.model.cluster import HostKind, ServiceStyle
 from etcdpilot.model.files import Text
 from etcdpilot.model.observation import Marker
+from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.env_file import env_file
 from etcdpilot.rendering.local_script import local_script
 from etcdpilot.rendering.marker import marker_text, read_marker, wal_identity
-from etcdpilot.rendering.member_files import member_files
 from etcdpilot.rendering.options import member_options, split
 from etcdpilot.rendering.sandbox import sandbox
 from etcdpilot.rendering.unit import unit

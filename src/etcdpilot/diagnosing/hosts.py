@@ -110,7 +110,7 @@ def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
                 host.name,
                 f"systemd has restarted etcd {service.restarts} times.{because}",
                 "It ends by itself again and again.",
-                host.todo or ("Look at its log: " + Command.shell("journalctl -u etcd")),
+                host.todo or ("Look at its log: " + host.log if host.log else "Look at its log."),
             )
 
 

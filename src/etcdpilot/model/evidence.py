@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
@@ -143,6 +143,7 @@ class HostEvidence:
     observed: Known[HostObservation] | Unknown
     cause: str = ""
     todo: Advice = ""
+    log: Command | None = None  # shows the log there
 
 
 @dataclass(frozen=True, slots=True)

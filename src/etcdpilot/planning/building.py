@@ -17,8 +17,8 @@ from etcdpilot.planning.data import set_aside
 from etcdpilot.planning.files import all_changes, without
 from etcdpilot.planning.services import enable_steps
 from etcdpilot.planning.versions import install_steps
-from etcdpilot.rendering.member_files import initial_cluster, wanted_files
-from etcdpilot.rendering.options import member_options
+from etcdpilot.platforms.member_files import wanted_files
+from etcdpilot.rendering.options import initial_cluster, member_options
 from etcdpilot.rendering.running import options_in_force
 
 

@@ -20,7 +20,7 @@ from etcdpilot.model.steps import Step
 from etcdpilot.planning.data import data_elsewhere
 from etcdpilot.planning.files import all_changes, without
 from etcdpilot.planning.services import rolling_steps
-from etcdpilot.rendering.member_files import wanted_files
+from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.running import options_in_force
 
 

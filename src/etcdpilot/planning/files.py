@@ -25,8 +25,7 @@ from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.first_release import GUARD_SHA256
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.marker import is_marker, without_last_run
-from etcdpilot.rendering.member_files import initial_cluster
-from etcdpilot.rendering.options import member_options
+from etcdpilot.rendering.options import initial_cluster, member_options
 
 
 class FilesOfHost(Protocol):

@@ -22,7 +22,7 @@ from etcdpilot.model.plans import PlanningInput, Refusal
 from etcdpilot.model.versions import Version
 from etcdpilot.planning.adopted import is_as_found
 from etcdpilot.platforms.choosing import platform_of
-from etcdpilot.rendering.member_files import wanted_files
+from etcdpilot.platforms.member_files import wanted_files
 
 
 def last_run_of(inputs: PlanningInput, name: str) -> LastRun | None:

@@ -41,7 +41,7 @@ from etcdpilot.planning.last_runs import last_run_of
 from etcdpilot.planning.ownership import runs_for_another
 from etcdpilot.platforms.belonging import is_a_strangers
 from etcdpilot.platforms.choosing import platform_of
-from etcdpilot.rendering.member_files import wanted_files
+from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
 
 PeerUrls = dict[str, tuple[str, ...]]

@@ -45,7 +45,7 @@ from etcdpilot.planning.general_checks import OptOuts, plan_of
 from etcdpilot.planning.given import given_refusals
 from etcdpilot.planning.learners import upgrade_first
 from etcdpilot.planning.members import is_used_again, needs_binary
-from etcdpilot.rendering.member_files import wanted_files
+from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
 
 

@@ -28,8 +28,7 @@ from etcdpilot.planning.adopted import comparable, is_as_found
 from etcdpilot.planning.data import can_start, data_elsewhere, host_name, lost_data, once_others_run
 from etcdpilot.planning.members import hand_over, leader_last, needs_binary
 from etcdpilot.platforms.choosing import platform_of
-from etcdpilot.rendering.member_files import initial_cluster
-from etcdpilot.rendering.options import member_options
+from etcdpilot.rendering.options import initial_cluster, member_options
 from etcdpilot.rendering.running import options_that_differ
 
 

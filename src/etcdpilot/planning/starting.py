@@ -27,7 +27,7 @@ from etcdpilot.planning.last_runs import behind, files_as_they_were, missing_rel
 from etcdpilot.planning.services import enable_steps, start_steps
 from etcdpilot.planning.versions import install_steps
 from etcdpilot.platforms.choosing import platform_of
-from etcdpilot.rendering.member_files import all_files
+from etcdpilot.platforms.member_files import all_files
 
 
 def start_plan(inputs: PlanningInput) -> Plan:

@@ -13,11 +13,11 @@ from etcdpilot.model.cluster import (
     ClusterSpec,
     Discovery,
     Dns,
-    HostKind,
     MemberSpec,
     ServiceStyle,
     Static,
 )
+from etcdpilot.model.recorded_state import RecordedState
 from etcdpilot.rendering.first_release import TIMERS
 from etcdpilot.rendering.security import tls_options
 
@@ -144,12 +144,12 @@ def is_bootstrap_only(option: str) -> bool:
     return option in BOOTSTRAP_ONLY or option.startswith(BOOTSTRAP_ONLY_PREFIX)
 
 
-def placed(spec: ClusterSpec, member: MemberSpec, options: Options) -> tuple[Options, Options]:
-    """The options for the environment and for flags. Local members only have flags, because their
-    processes are found by their arguments."""
-    return split(
-        options, ServiceStyle.FLAGS if spec.kind is HostKind.LOCAL else member.service.style
-    )
+def initial_cluster(
+    wanted: ClusterSpec, recorded: RecordedState, *, formed: bool = True
+) -> InitialCluster:
+    """`new` until the cluster has formed, then `existing` with all peers."""
+    peers = tuple((member.name, member.advertise_peer_urls) for member in wanted.members)
+    return InitialCluster("existing" if formed else "new", recorded.token, peers)
 
 
 def variable(option: str) -> str:

@@ -16,6 +16,7 @@ from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.comparison import Effort
 from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.evidence import DesiredState, HostEvidence
@@ -129,7 +130,7 @@ async def diagnose_cluster(
     """Of the cluster of a cluster file, including its hosts and the state directory."""
     from etcdpilot.model.plans import PlanningInput
     from etcdpilot.observing.recorded_state import remember
-    from etcdpilot.rendering.member_files import all_files
+    from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
     from etcdpilot.workflows.opening import with_others, with_users_observed
 
@@ -158,7 +159,7 @@ async def diagnose_cluster(
     evidence = replace(
         evidence,
         managed=True,
-        hosts=tuple(with_cause(name, host) for name, host in hosts),
+        hosts=tuple(with_log(context.wanted, with_cause(name, host)) for name, host in hosts),
         consumers=tuple(x for name, each in texts.items() for x in consumers_in(name, each)),
         probes=tuple(x for name, each in texts.items() for x in probes_in(name, each)),
         desired=replace(desired_state(context, inputs), auth=await compare_auth(context, inputs)),
@@ -209,6 +210,12 @@ def agreed_status(member: MemberEvidence) -> Known[MemberStatus] | Unknown:
     if member.is_voter and isinstance(member.read, Unknown):
         return member.read
     return member.status
+
+
+def with_log(wanted: ClusterSpec, host: HostEvidence) -> HostEvidence:
+    from etcdpilot.platforms.choosing import platform_of
+
+    return replace(host, log=platform_of(wanted).log_command(wanted.machine(host.name)))
 
 
 def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidence:

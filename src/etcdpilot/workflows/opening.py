@@ -25,7 +25,6 @@ from etcdpilot.model.cluster import (
     ClusterSpec,
     Directory,
     Discovery,
-    HostKind,
     Static,
     Wheel,
 )
@@ -289,7 +288,7 @@ def interpret(text: str, path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
 def settled_here(wanted: ClusterSpec) -> ClusterSpec:
     """Add the directory of the programs for local members, which are downloaded if needed. Refused
     if other users could change them."""
-    if wanted.kind is not HostKind.LOCAL:
+    if not wanted.abilities.runs_binaries_in_place:
         return wanted
     if not isinstance(wanted.source, Directory):
         wanted = with_programs(wanted)
@@ -398,7 +397,7 @@ async def look(
     the `extra` ones; by default those of its scheduled backups."""
     from etcdpilot.model.plans import PlanningInput
     from etcdpilot.observing.cluster import observe
-    from etcdpilot.rendering.member_files import all_files
+    from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
 
     files = all_files(context.wanted, recorded)
@@ -475,7 +474,7 @@ def with_others(context: ClusterContext, recorded: RecordedState) -> RecordedSta
 
 def record_member_ids(context: ClusterContext, inputs: PlanningInput) -> PlanningInput:
     """Record the IDs of members that joined later, which only the cluster knows."""
-    from etcdpilot.rendering.member_files import all_files
+    from etcdpilot.platforms.member_files import all_files
 
     ids = listed_member_ids(inputs)
     if ids == inputs.recorded.member_ids:

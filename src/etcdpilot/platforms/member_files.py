@@ -5,18 +5,20 @@ from __future__ import annotations
 import hashlib
 from dataclasses import replace
 
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
+from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.files import Files, FileSpec, ProvidedFile, Text
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.observation import Marker
 from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.certificate_files import certificate_files, files_owner
-from etcdpilot.rendering.env_file import env_file
 from etcdpilot.rendering.guard import GUARD, guard_path
-from etcdpilot.rendering.local_script import local_script, script_path
 from etcdpilot.rendering.marker import marker_text
-from etcdpilot.rendering.options import InitialCluster, Options, member_options, placed
-from etcdpilot.rendering.unit import unit, unit_path
+from etcdpilot.rendering.options import (
+    InitialCluster,
+    initial_cluster,
+    member_options,
+)
 
 
 def all_files(wanted: ClusterSpec, recorded: RecordedState) -> Files:
@@ -62,14 +64,6 @@ def ids_on(name: str, ids: dict[str, str]) -> tuple[tuple[str, str], ...]:
     return tuple(sorted(named))
 
 
-def initial_cluster(
-    wanted: ClusterSpec, recorded: RecordedState, *, formed: bool = True
-) -> InitialCluster:
-    """`new` until the cluster has formed, then `existing` with all peers."""
-    peers = tuple((member.name, member.advertise_peer_urls) for member in wanted.members)
-    return InitialCluster("existing" if formed else "new", recorded.token, peers)
-
-
 def with_digest(file: FileSpec, recorded: RecordedState) -> FileSpec:
     """Add the digest of a given file, so that exactly the checked content is installed."""
     if not isinstance(file.content, ProvidedFile):
@@ -81,28 +75,8 @@ def with_digest(file: FileSpec, recorded: RecordedState) -> FileSpec:
 def member_files(
     spec: ClusterSpec, member: MemberSpec, initial: InitialCluster, marker: Marker
 ) -> tuple[FileSpec, ...]:
-    """The unit and its env file, or the local script; the guard; and the marker last."""
-    environment, flags = placed(spec, member, member_options(spec, member, initial))
+    """The files of its service, the guard, and the marker last."""
     owner = files_owner(spec, member)
-    local = spec.kind is HostKind.LOCAL
-    service = local_files(member, flags) if local else unit_files(spec, member, environment, flags)
+    service = platform_of(spec).service_files(member, member_options(spec, member, initial))
     guard = FileSpec(guard_path(member), 0o755, owner, Text(GUARD))
     return (*service, guard, FileSpec(member.paths.marker, 0o644, owner, Text(marker_text(marker))))
-
-
-def local_files(member: MemberSpec, flags: Options) -> tuple[FileSpec, ...]:
-    return (
-        FileSpec(
-            script_path(member), 0o700, member.service.user, Text(local_script(member, flags))
-        ),
-    )
-
-
-def unit_files(
-    spec: ClusterSpec, member: MemberSpec, environment: Options, flags: Options
-) -> tuple[FileSpec, ...]:
-    """Only root can read the env file, because it contains the cluster token."""
-    text = FileSpec(unit_path(member), 0o644, "root", Text(unit(spec, member, environment, flags)))
-    if not environment:
-        return (text,)
-    return (FileSpec(member.paths.env_file, 0o600, "root", Text(env_file(environment))), text)
