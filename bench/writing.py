@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.harness import Report, scratch, timed
-from etcdpilot.testing.load import LoadProcess
+from lab.load import LoadProcess
 from lab.site import Site
 
 RATE = 200.0  # writes a second

@@ -30,6 +30,7 @@ from pkgutil import walk_packages
 from select import select
 
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
+AS_MODULE, AS_FILE = [sys.executable, "-m"], [sys.executable, "-P"]
 ROOT = Path(__file__).parent.parent
 MOST = 1 << 18  # maximum size of the arguments and the environment, in bytes
 
@@ -67,12 +68,12 @@ def run_bytes(
     timeout: float = 110,
     inside: tuple[str, ...] = (),
 ) -> subprocess.CompletedProcess[bytes]:
-    """Like `subprocess.run`, but after `allow` fast for `[sys.executable, "-m", MODULE, …]` and
-    `[ETCDPILOT, …]`. Other commands start in the usual way.
+    """Like `subprocess.run`, but after `allow` fast for `[*AS_MODULE, MODULE, …]`,
+    `[*AS_FILE, FILE, …]` and `[ETCDPILOT, …]`. Other commands start in the usual way.
 
     `inside`: a command that starts the given one in another environment, such as `ip netns exec
     NAME`."""
-    if not _allowed or (argv[:2] != [sys.executable, "-m"] and argv[0] != ETCDPILOT):
+    if not _allowed or (argv[:2] not in (AS_MODULE, AS_FILE) and argv[0] != ETCDPILOT):
         return subprocess.run(
             [*inside, *argv],
             cwd=cwd,
@@ -192,10 +193,13 @@ def become(
     os.environ.update(environment)
     tempfile.tempdir = None  # so that it is read again from the new environment
     time.tzset()
-    if argv[:2] == [sys.executable, "-m"]:
+    if argv[:2] == AS_MODULE:
         sys.path[0] = folder
         sys.argv = argv[2:]
         runpy.run_module(argv[2], run_name="__main__", alter_sys=True)
+    elif argv[:2] == AS_FILE:
+        sys.argv = argv[2:]
+        runpy.run_path(argv[2], run_name="__main__")
     else:
         sys.path[0] = str(Path(ETCDPILOT).parent)
         sys.argv = argv

@@ -8,11 +8,12 @@ import sys
 from pathlib import Path
 from typing import Any, Self
 
+from lab.crash_injection import WITH_CRASH
 from lab.forking import ETCDPILOT
 from lab.host import Host
 from lab.laboratory import Lab
 
-CRASH_INJECTION = (sys.executable, "-m", "etcdpilot.testing.crash_injection")
+CRASH_INJECTION = (sys.executable, *WITH_CRASH)
 
 
 class Site:
@@ -60,7 +61,7 @@ class Site:
 
     def run_and_kill(self, moment: str, *words: str) -> subprocess.CompletedProcess[str]:
         """Run `etcdpilot WORDS`, and kill it at this moment, unless it ends before.
-        `etcdpilot.testing.crash_injection` describes the moments."""
+        `lab.crash_injection` describes the moments."""
         return self.lab.run_etcdpilot(
             [*CRASH_INJECTION, moment, *words], cwd=self.folder, timeout=300
         )

@@ -1,4 +1,4 @@
-"""Runs `etcdpilot.testing.load`, and records who votes and who leads, as the members report it.
+"""Runs `lab.load`, and records who votes and who leads, as the members report it.
 
     python -m lab.faulting.recorder --told FILE --endpoints https://a:2379,… --keys DIR --rate 25
     --into FILE
@@ -23,7 +23,7 @@ from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import Client
 from etcdpilot.model.answers import MemberList, MemberStatus
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.testing import load
+from lab import load
 
 EVERY, PATIENCE = 0.5, 0.5  # seconds between records, and for an answer
 Told = tuple[MemberStatus, MemberList]

@@ -13,9 +13,8 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from etcdpilot.testing.crash_injection import last_begun, later
-from etcdpilot.testing.load import LoadProcess
 from lab.commands import LabError
+from lab.crash_injection import last_begun, later
 from lab.faulting import faults
 from lab.faulting.eyes import ProcessObserver, Told, longest_stop
 from lab.faulting.faults import NEW_DISK, Fault, Scene
@@ -33,6 +32,7 @@ from lab.faulting.stages import SavedCluster, SavedClusters
 from lab.faulting.table import ITSELF
 from lab.forking import ETCDPILOT
 from lab.host import Host
+from lab.load import LoadProcess
 from lab.probes import happens
 from lab.site import CRASH_INJECTION, Site
 
@@ -212,7 +212,7 @@ def run_with_fault(
 def moment_of(fault: Fault, lines: int, chance: Random) -> str:
     """A random moment at which the controller is killed or paused: when a step is recorded but has
     not begun, in the middle of a step, or when it is complete but this is not recorded. Empty
-    without a fault. For the format, see `etcdpilot.testing.crash_injection`."""
+    without a fault. For the format, see `lab.crash_injection`."""
     if fault is faults.NONE or not lines:
         return ""
     step = 2 * chance.randrange(max(1, lines // 2)) + 1
@@ -312,7 +312,7 @@ def beside(scene: Scene, verdict: Verdict) -> Iterator[None]:
     records = Path(site.folder)
     told, eyes = records / TOLD, ProcessObserver(scene)
     load = LoadProcess(urls, records / "load.json", keys=site.state, rate=RATE)
-    load.command[2:3] = ["lab.faulting.recorder", "--told", str(told)]
+    load.command[1:3] = ["-m", "lab.faulting.recorder", "--told", str(told)]
     try:
         load.begin(lambda command: site.lab.start(command, cwd=ROOT))
         eyes.start()

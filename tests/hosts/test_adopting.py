@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.testing.load import LoadProcess
 from lab import Lab
 from lab.host import Host
+from lab.load import LoadProcess
 from lab.probes import until
 from tests.etcd_versions import all_versions
 from tests.extent import LONG, WRITES_PER_SECOND

@@ -15,9 +15,9 @@ import pytest
 
 from etcdpilot.model.handshakes import HandshakeOutcome
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.testing.crash_injection import last_begun, later
-from etcdpilot.testing.load import LoadProcess
 from lab import Lab
+from lab.crash_injection import last_begun, later
+from lab.load import LoadProcess
 from lab.probes import until
 from tests.accepted_certificates import (
     CLIENT,

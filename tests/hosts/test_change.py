@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.testing.load import LoadProcess
 from lab import Lab
+from lab.load import LoadProcess
 from lab.network import node_of
 from lab.probes import until
 from tests.etcd_versions import all_versions

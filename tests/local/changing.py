@@ -14,9 +14,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Self
 
-from etcdpilot.testing.crash_injection import last_begun, later
-from etcdpilot.testing.load import LoadProcess
 from lab import forking
+from lab.crash_injection import WITH_CRASH, last_begun, later
+from lab.load import LoadProcess
 from tests.extent import WRITES_PER_SECOND
 from tests.local.commands import Ended, Folder
 from tests.local.ports import take_port
@@ -106,9 +106,9 @@ class Cluster(Folder):
         )
 
     def run_and_kill(self, moment: str, *arguments: str) -> Ended:
-        """Run a command that is killed at `moment`. `etcdpilot.testing.crash_injection` explains
+        """Run a command that is killed at `moment`. `lab.crash_injection` explains
         how a moment is written."""
-        command = [sys.executable, "-m", "etcdpilot.testing.crash_injection", moment, *arguments]
+        command = [sys.executable, *WITH_CRASH, moment, *arguments]
         done = forking.run(command, cwd=self.path, env=self.environment, timeout=90)
         assert "Traceback" not in done.stderr, done.stderr
         return Ended(done.returncode, done.stdout, done.stderr)

@@ -22,6 +22,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.model.answers import Access
 from etcdpilot.observing.external import find_cluster
 from etcdpilot.workflows.key_lock import KEY
+from lab.crash_injection import WITH_CRASH
 from tests.extent import LONG
 from tests.local.commands import Folder
 from tests.local.raw_etcd import RawCluster, found_binaries, usual_binaries
@@ -145,7 +146,7 @@ async def test_an_interrupted_replacement_is_finished_by_the_same_command(
     lost = cluster.members["c"]
     lost.kill()
     command = ("member", "replace", "c", "--yes", "--endpoints", cluster.endpoints[0])
-    cut = here.begin_python("-m", "etcdpilot.testing.crash_injection", "before:2", *command)
+    cut = here.begin_python(*WITH_CRASH, "before:2", *command)
     cut.communicate()
     assert cut.returncode == -signal.SIGKILL
     async with client(cluster) as etcd:

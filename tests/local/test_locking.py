@@ -16,6 +16,7 @@ import pytest
 from etcdpilot.etcd.client import Client
 from etcdpilot.model.errors import LockLost
 from etcdpilot.testing.local_cluster import LocalCluster
+from lab.crash_injection import WITH_CRASH
 from lab.probes import until
 from tests.local.changing import KILLED, Cluster
 
@@ -43,8 +44,7 @@ def test_a_suspended_command_keeps_the_lock_of_a_local_cluster(
     shutil.copytree(cluster.state, copy, ignore=shutil.ignore_patterns("members"))
     words = [
         sys.executable,
-        "-m",
-        "etcdpilot.testing.crash_injection",
+        *WITH_CRASH,
         "stop:after:1",
         "restart",
         "--yes",

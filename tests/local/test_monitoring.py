@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from etcdpilot.testing.load import LoadProcess
 from lab.injection import inject
+from lab.load import LoadProcess
 from tests.extent import LONG
 from tests.local.commands import Folder
 from tests.local.prometheus import has_data, monitored, needs_prometheus, scrape_of

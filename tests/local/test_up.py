@@ -19,7 +19,7 @@ import pytest
 from etcdpilot.clusterfile.local_cluster import begin
 from etcdpilot.hosts.processes import all_processes
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from etcdpilot.testing.crash_injection import last_begun
+from lab.crash_injection import last_begun
 from tests.etcd_versions import Etcd, usual_line
 from tests.extent import LONG
 from tests.local.changing import KILLED, Cluster

@@ -23,8 +23,8 @@ from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import AUTHORITIES
 from etcdpilot.state.sealed_copy import generation_of, key_of_passphrase, seal_state
-from etcdpilot.testing.crash_injection import later
 from etcdpilot.workflows import opening
+from lab.crash_injection import WITH_CRASH, later
 from tests.etcd_versions import usual_lines
 from tests.extent import LONG
 from tests.local.changing import EVERY_MOMENT
@@ -121,7 +121,7 @@ def test_a_change_of_a_run_that_leaves_the_cluster_unhealthy_needs_a_person(dev:
 
 
 def test_a_run_waits_while_somebody_changes_the_cluster(dev: Folder, tmp_path: Path) -> None:
-    held = ["-m", "etcdpilot.testing.crash_injection", "stop:after:1", "restart", "--yes"]
+    held = [*WITH_CRASH, "stop:after:1", "restart", "--yes"]
     somebody = dev.begin_python(*held)
     try:
         journal = dev.path / ".etcdpilot/dev/journal.jsonl"
@@ -226,7 +226,7 @@ def test_certificates_are_renewed_although_runs_are_killed_at_any_step(short_liv
     before = certificates(short_lived)
     moments = (*EVERY_MOMENT, later("after:1", 2))
     for moment in moments if LONG else moments[1::4]:
-        killed = ["-m", "etcdpilot.testing.crash_injection", moment]
+        killed = [*WITH_CRASH, moment]
         process = short_lived.begin_python(*killed, "upkeep", "run", "--only", "certificates")
         assert process.wait(60) == -signal.SIGKILL
         short_lived.run("upkeep", "run", "--only", "certificates")

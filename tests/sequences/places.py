@@ -18,6 +18,7 @@ from typing import Any
 
 import yaml
 
+from lab.crash_injection import WITH_CRASH
 from lab.etcd_binaries import etcd_folder
 from lab.faulting.faults import NEW_DISK
 from lab.faulting.operations import move_to
@@ -449,4 +450,4 @@ def run_etcdpilot(*words: str) -> list[str]:
 
 def interrupted_command(moment: str, *words: str) -> list[str]:
     """Runs etcdpilot, and stops or kills it at a moment of its journal (see `crash_injection`)."""
-    return [sys.executable, "-m", "etcdpilot.testing.crash_injection", moment, *words]
+    return [sys.executable, *WITH_CRASH, moment, *words]

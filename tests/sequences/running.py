@@ -18,9 +18,9 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.testing.load import LoadProcess
 from lab.commands import LabError
 from lab.faulting.running import is_held
+from lab.load import LoadProcess
 from tests.sequences.places import ROOT, Place, Undo, interrupted_command, run_etcdpilot
 from tests.sequences.sequence import Command, ExpectedState, Fault, Moment, Sequence, Words, changes
 

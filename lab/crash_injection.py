@@ -1,7 +1,7 @@
 """Runs the command line, and kills (SIGKILL) or pauses (SIGSTOP) it at a certain line of its
 journal.
 
-    python -m etcdpilot.testing.crash_injection MOMENT apply --yes
+    python -P lab/crash_injection.py MOMENT apply --yes
 
 MOMENT is one of:
 
@@ -26,6 +26,8 @@ from typing import Any
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal, entries
 
+# Arguments of Python that run this file in any directory. With -P, lab/ hides no other module.
+WITH_CRASH = ("-P", __file__)
 MOMENT = re.compile(r"(stop:)?(before|after):(\d+)(?:\+([\d.]+))?")
 
 

@@ -1,7 +1,7 @@
 """Writes to a cluster at a steady rate while a test changes it, and watches the keys. Ends with a
 report as JSON.
 
-    python -m etcdpilot.testing.load --endpoints https://a:2379,… --keys DIR --rate 200 --into FILE
+    python -P lab/load.py --endpoints https://a:2379,… --keys DIR --rate 200 --into FILE
 
 Writes start on schedule, even if earlier ones have no answer yet. Each attempt has a time limit. A
 write without an answer is repeated at the next endpoint until it is acknowledged. On SIGTERM, the
@@ -232,8 +232,8 @@ class LoadProcess:
         words = ["--endpoints", ",".join(endpoints), "--rate", str(rate), "--into", str(into)]
         self.command = [
             sys.executable,
-            "-m",
-            "etcdpilot.testing.load",
+            "-P",
+            __file__,
             *words,
             *(["--keys", str(keys)] if keys else []),
             *(["--user", login] if login else []),
