@@ -294,7 +294,7 @@ def test_a_line_for_cron_is_repeated_until_it_has_started_a_run(
     line = "5 3 * * * etcdpilot backup save --scheduled"
 
     def reminders() -> list[str]:
-        return [each.command for each in missing_schedules(wanted, state)]
+        return [str(each.command) for each in missing_schedules(wanted, state)]
 
     note_scheduled_run(state)
     assert reminders() == ["etcdpilot backup schedule"]

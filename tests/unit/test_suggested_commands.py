@@ -286,8 +286,6 @@ NOT_ADVICE = {
     "model/advice.py": "the renderer",
     "model/saved_plans.py": "the name of the format",
     "rendering/consumer_commands.py": "scripts on the hosts of consumers",
-    "rendering/guard.py": "a script on the members",
-    "rendering/schedule.py": "comments in units",
 }
 
 
@@ -313,7 +311,6 @@ def prose_of(node: ast.expr, text: str) -> Iterator[tuple[int, str]]:
         yield node.lineno, text[found.start() :][:60]
 
 
-@pytest.mark.xfail(reason="some commands still have prose")
 def test_no_command_is_suggested_as_prose():
     """Write it as a `Command`; or with `mention`, if nobody is told to run it."""
     found = {path: list(prose_in(module)) for path, module in modules().items()}

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import shlex
 from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 import click
 
 from etcdpilot.console import documents
+from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Terminal, confirm_name
 from etcdpilot.console.invocation import (
     DIFF,
@@ -20,8 +20,8 @@ from etcdpilot.console.invocation import (
     shared,
 )
 from etcdpilot.console.selecting import LOCAL_FOLDER, NoClusterFile, select_cluster
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import wrapped
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.sentences import listed
 
@@ -87,21 +87,24 @@ def destroy(
         state = str(destroyed.state) if destroyed.state else None
         click.echo(documents.line({"cluster": destroyed.cluster, "state": state, "data": data}))
     else:
-        say("\n".join([kept_text(destroyed), *schedule_text(destroyed)]))
+        say(Remedy(kept_text(destroyed), schedule_text(destroyed)))
 
 
-def schedule_text(destroyed: Destroyed) -> list[str]:
+def schedule_text(destroyed: Destroyed) -> Remedy:
     """How to remove what would still start etcdpilot regularly for this cluster."""
-    lines = []
-    choice = f" -f {shlex.quote(f'{destroyed.state}/cluster.yaml')}" if destroyed.contained else ""
+    lines: list[Advice | Command] = []
+    moved = f"{destroyed.state}/cluster.yaml" if destroyed.contained else ""
     for unit, command in destroyed.timers:
         lines += [
             f"! This machine still has {unit}.timer, which would fail from now on. To remove it:",
-            f"    etcdpilot {command} --remove{choice}",
+            Command.recorded(command).plus("--remove").option("-f", moved),
         ]
     if cron_line := destroyed.cron_line:
-        lines += ["! If your crontab has this line, delete it:  crontab -e", f"    {cron_line}"]
-    return lines
+        lines += [
+            "! If your crontab has this line, delete it:  " + Command.shell("crontab -e"),
+            f"    {cron_line}",
+        ]
+    return Remedy(*lines)
 
 
 def free_host(call: Invocation, name: str | None, host: str, meant: str | None) -> None:
@@ -116,7 +119,7 @@ def free_host(call: Invocation, name: str | None, host: str, meant: str | None) 
     if not cluster:
         raise SpecError(
             f"The name of the cluster that {host} belonged to is missing.",
-            remedy=f"Add it:\n    etcdpilot destroy NAME --host {host}",
+            remedy=Remedy("Add it:", Command("destroy NAME --host {}", host)),
         )
 
     def ask(context: ClusterContext, plan: Plan) -> None:
@@ -152,13 +155,15 @@ def confirm(context: ClusterContext, meant: str | None) -> None:
     confirm_name(context, meant, question=question, refused=refused)
 
 
-def kept_text(destroyed: Destroyed) -> str:
+def kept_text(destroyed: Destroyed) -> Advice:
     if not destroyed.known:
         return "\n".join([f"The hosts are free of {destroyed.cluster}.", *kept_data(destroyed)])
     free = "" if destroyed.contained else ", and its hosts are free"
     if destroyed.still_installed:
         free = f", and its hosts are free, except {listed(tuple(destroyed.still_installed))}"
-    lines = [f"{destroyed.cluster} is stopped{free}. These files were kept:"]
+    lines: list[Advice | Command] = [
+        f"{destroyed.cluster} is stopped{free}. These files were kept:"
+    ]
     lines += kept_data(destroyed)
     what = (
         "data, certificates and backups" if destroyed.contained else "CA keys, journal and backups"
@@ -168,14 +173,14 @@ def kept_text(destroyed: Destroyed) -> str:
         "To bring the cluster back, give this directory its previous name, and run:"
         if destroyed.contained
         else "To bring the cluster back, give its members' data and its state directory their previous names, and run:",
-        "    etcdpilot apply",
+        Command("apply"),
     ]
     for host in destroyed.still_installed:
         lines += [
             f"! etcd is still installed on {host}, which could not be reached. If it comes back, free it:",
-            f"    etcdpilot destroy {destroyed.cluster} --host {host}",
+            Command("destroy {} --host {}", destroyed.cluster, host),
         ]
-    return "\n".join(lines)
+    return Remedy(*lines)
 
 
 def kept_data(destroyed: Destroyed) -> list[str]:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.invocation import (
     ENDPOINTS,
     FILE,
@@ -16,7 +17,6 @@ from etcdpilot.console.invocation import (
     shared,
 )
 from etcdpilot.console.looking import find_diagnosis, once
-from etcdpilot.console.suggestions import say
 from etcdpilot.model.errors import SpecError
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import ExternalCluster, external_environment
 from etcdpilot.console.invocation import (
     ENDPOINTS,
@@ -15,7 +16,7 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.suggestions import completed, say
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.users import ROOT
 from etcdpilot.releases.etcdctl import environment_for, find_etcdctl
@@ -55,8 +56,8 @@ def env(call: Invocation, consumer: str | None, kubernetes: str | None) -> None:
     )
     if reached_through_ssh(chosen):
         say(
-            "# Some members are behind a jump host, or have names that this machine cannot resolve: etcdctl alone\n"
-            "# may not reach them. Use this instead: etcdpilot ctl -- …"
+            "# Some members are behind a jump host, or have names that this machine cannot resolve. etcdctl alone\n"
+            "# may not reach them. Use this instead: " + Command("ctl -- …")
         )
     version = chosen.wanted.version
     for name, value in environment_for(access(chosen), use_v2=False).items():
@@ -102,8 +103,8 @@ def print_parameters(chosen: SelectedCluster, consumer: str) -> None:
     access = consumers.ClientAccess(chosen.wanted.client_urls, *paths)
     for line in consumers.consumer_lines(program, with_login(chosen, program, access)):
         click.echo(line)
-    for line in (*needed, *consumers.first_steps(program)):
-        click.echo(f"# {completed(line)}")
+    for step in (*needed, *consumers.first_steps(program)):
+        say("# " + step)
 
 
 def warn_if_too_old(chosen: SelectedCluster, kubernetes: str) -> None:

@@ -17,7 +17,6 @@ from etcdpilot.console.invocation import (
     shared,
     wants_details,
 )
-from etcdpilot.console.suggestions import completed
 
 
 @click.command()
@@ -41,6 +40,6 @@ def plan(call: Invocation, exit_code: bool, out: str | None) -> None:
     click.echo(
         documents.dump(documents.plan_document(found))
         if call.wants_json
-        else completed(plans.plan_text(found, details=wants_details()))
+        else plans.plan_text(found, details=wants_details())
     )
     sys.exit(3 if found.refusals else 1 if exit_code and not found.changes_nothing else 0)

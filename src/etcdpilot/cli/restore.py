@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import Finder, is_path
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Terminal
@@ -27,7 +28,6 @@ from etcdpilot.console.restores import (
     confirm_restore,
 )
 from etcdpilot.console.selecting import select_cluster
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.selected import SelectedCluster

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_store
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.invocation import (
@@ -17,8 +18,8 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 PASSPHRASE = "ETCDPILOT_PASSPHRASE"
@@ -61,7 +62,10 @@ def import_(call: Invocation, source: str) -> None:
     if before is not None:
         click.echo(f"The earlier files are in {before}.", err=True)
     say(
-        f"{chosen.state} holds the state of {chosen.wanted.name} now. To see it:\n    etcdpilot status"
+        Remedy(
+            f"{chosen.state} holds the state of {chosen.wanted.name} now. To see it:",
+            Command("status"),
+        )
     )
 
 
@@ -108,8 +112,12 @@ def take_over(call: Invocation, url: str | None, key: str | None) -> None:
     click.echo(f"This machine manages {chosen.wanted.name} now, with the state from {clean(name)}.")
     asyncio.run(workflow.claim_hosts(chosen.wanted, chosen.state, where.store, name))
     say(
-        "The hosts now refuse changes from the previous machine. Check the cluster, and set up its maintenance here:\n"
-        "    etcdpilot status\n    etcdpilot upkeep install"
+        Remedy(
+            "The hosts now refuse changes from the previous machine. Check the cluster, and set up its maintenance "
+            "here:",
+            Command("status"),
+            Command("upkeep install"),
+        )
     )
 
 

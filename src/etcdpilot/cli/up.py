@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
-from etcdpilot.console import documents, plans, status, suggestions
+from etcdpilot.console import documents, plans, status
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
@@ -25,7 +25,6 @@ from etcdpilot.console.invocation import (
 )
 from etcdpilot.console.selecting import (
     LOCAL_FOLDER,
-    find_default,
     read,
     select_cluster,
     select_file,
@@ -157,7 +156,6 @@ def local_cluster(
     refuse_sudo(folder)
     etcd_text = "" if file.exists() else begin_local(file, requested.to_options(called))
     wanted, warnings = read(file)
-    suggestions.remember(file, find_default(), None)
     select_file(file, None)
     return SelectedCluster(file, wanted, folder, warnings), etcd_text
 

@@ -10,7 +10,6 @@ from typing import Any
 import click
 
 from etcdpilot.console.groups import TYPED
-from etcdpilot.console.suggestions import completed
 from etcdpilot.model.advice import Advice, Command, rendered
 from etcdpilot.model.selection import Selection
 
@@ -55,7 +54,7 @@ def with_given(cluster: Selection, ctx: click.Context) -> Selection:
 def shown(advice: Advice | Command) -> str:
     if isinstance(advice, Command):
         return advice.line(selection())
-    return completed(rendered(advice, selection()))
+    return rendered(advice, selection())
 
 
 def as_called(command: Command) -> str:

@@ -13,8 +13,8 @@ import click
 
 from etcdpilot.applying.asking import ask_in_own_thread
 from etcdpilot.console import documents, plans
+from etcdpilot.console.advice import say
 from etcdpilot.console.invocation import Format, wants_details
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused

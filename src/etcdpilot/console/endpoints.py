@@ -20,7 +20,6 @@ from etcdpilot.console.selecting import (
     find_file,
     select_cluster,
 )
-from etcdpilot.console.suggestions import remember_external
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClientAccess
@@ -160,9 +159,6 @@ def choose_cluster(
     variables, or one that has a member on this machine."""
     variables = from_variables(os.environ)
     if external.endpoints:
-        remember_external(
-            Command("status").line(external.selection(Selection())).partition("status ")[2]
-        )
         select(external.selection(Selection()))
         return external.completed(variables)
     if file is None:

@@ -10,10 +10,9 @@ import sys
 import click
 
 from etcdpilot.console.advice import selection
-from etcdpilot.console.suggestions import completed
 from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.writing import NO_ROOM, no_room
-from etcdpilot.model.advice import Remedy, remedy_fields, rendered
+from etcdpilot.model.advice import Remedy, remedy_fields
 from etcdpilot.model.errors import EtcdpilotError, InternalError, SpecError
 from etcdpilot.model.selection import Selection
 
@@ -89,7 +88,6 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
         "what": error.what,
         "why": error.why,
         **remedy_fields(error.advice, cluster),
-        "remedy": completed(rendered(error.advice, cluster)),
         "exit_code": error.exit_code,
     }
     if isinstance(error, SpecError):

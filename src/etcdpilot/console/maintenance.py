@@ -36,9 +36,9 @@ def sign(outcome: Outcome) -> str:
 
 
 def result_text(result: TaskResult) -> str:
-    text = f"waits. {result.text}" if result.outcome is Outcome.WAITING else result.text
+    text = "waits. " + result.text if result.outcome is Outcome.WAITING else result.text
     start = f"  {result.task.value:{WIDTH}}  "
-    return sign(result.outcome) + wrapped(start, clean(text))[1:]
+    return sign(result.outcome) + wrapped(start, Remedy(text))[1:]
 
 
 def access_text(access: Health) -> str:

@@ -10,7 +10,6 @@ from typing import Any
 
 from click import get_current_context
 
-from etcdpilot.console import suggestions
 from etcdpilot.console.advice import select
 from etcdpilot.files.permissions import user_name
 from etcdpilot.files.reading import folder_of
@@ -47,7 +46,6 @@ def select_cluster(
         raise refuse_external(path, get_current_context().command_path)
     usual = default_state(path, wanted.name)
     root = Path(state) if state else usual
-    suggestions.remember(path, find_default(), None if root in (usual, default_root()) else root)
     select_file(path, None if root in (usual, default_root()) else root)
     if state is None:
         refuse_copy(path, wanted, root)

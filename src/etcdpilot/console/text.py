@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Iterable, Sequence
 
 import click
 
 from etcdpilot.console.advice import selection, shown
-from etcdpilot.console.suggestions import completed
 from etcdpilot.model.advice import Advice, Command, Remedy, cleaned, rendered
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean as clean
 from etcdpilot.model.sentences import listed
 
-# Commands within a sentence stay in one line, so that they can be copied.
-COMMAND = re.compile(
-    r"(?<=: )(?:etcdpilot|systemctl|journalctl|crontab) .*$|(?<=`)etcdpilot [^`]+(?=`)"
-)
-UNBROKEN = "\x1f"
+UNBROKEN = "\x1f"  # a space within a command, which stays in one line so that it can be copied
 UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
 
 
@@ -55,7 +49,7 @@ def wrapped(start: str, text: Advice, *, err: bool = False) -> str:
     In a pipe it stays whole, and so does an indented line: it is a command to copy.
     """
     if isinstance(text, Remedy):
-        text = completed(rendered(cleaned(text), selection(), space=UNBROKEN))
+        text = rendered(cleaned(text), selection(), space=UNBROKEN)
         return wrapped(start, text, err=err).replace(UNBROKEN, " ")
     if "\n" in text:
         first, *others = text.splitlines()
@@ -76,15 +70,14 @@ def wrapped(start: str, text: Advice, *, err: bool = False) -> str:
         break_long_words=False,  # paths can be copied
         break_on_hyphens=False,
     )
-    whole = COMMAND.sub(lambda found: found[0].replace(" ", UNBROKEN), text)
-    return lines.fill(whole).replace(UNBROKEN, " ")
+    return lines.fill(text)
 
 
 def indented(
     start: str, advice: Advice, *, err: bool = False, cluster: Selection | None = None
 ) -> list[str]:
     """Each line after `start`, wrapped."""
-    text = completed(rendered(cleaned(advice), cluster or selection(), space=UNBROKEN))
+    text = rendered(cleaned(advice), cluster or selection(), space=UNBROKEN)
     return [wrapped(start, line, err=err).replace(UNBROKEN, " ") for line in text.splitlines()]
 
 

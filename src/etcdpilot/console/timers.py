@@ -34,7 +34,7 @@ def installed_text(installed: Installed) -> str:
 
 def print_installed(done: TimerChange) -> None:
     if done.cron_line:
-        click.echo("Run `crontab -e`, and add this line:", err=True)
+        say("Run " + Command.shell("crontab -e") + ", and add this line:", err=True)
         click.echo(done.cron_line)
     if done.covered_by:
         click.echo(
@@ -51,7 +51,11 @@ def print_installed(done: TimerChange) -> None:
 
 def print_removed(done: TimerChange) -> None:
     if done.cron_line:
-        click.echo(f"Run `crontab -e`, and delete this line if it is there:\n    {done.cron_line}")
+        say(
+            "Run "
+            + Command.shell("crontab -e")
+            + f", and delete this line if it is there:\n    {done.cron_line}"
+        )
     if done.removed:
         click.echo("\n".join(f"  removed {file}" for file in done.removed))
     elif done.covered_by:
@@ -62,6 +66,7 @@ def print_removed(done: TimerChange) -> None:
             )
         )
     elif not done.cron_line:
-        click.echo(
-            "This machine has no timer. If you have added a line to your crontab, delete it: crontab -e"
+        say(
+            "This machine has no timer. If you have added a line to your crontab, delete it: "
+            + Command.shell("crontab -e")
         )

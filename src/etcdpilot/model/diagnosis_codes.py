@@ -479,6 +479,6 @@ DIAGNOSES: dict[str, Explanation] = {
         "It is enabled or disabled against the cluster file, or users, roles or passwords differ. A restore brings back "
         "those of the backup.",
         "Clients are refused, or have access that they should not have.",
-        "Describe the users under `auth` in the cluster file, and run `etcdpilot apply`.",
+        "Describe the users under `auth` in the cluster file, and run " + Command("apply") + ".",
     ),
 }

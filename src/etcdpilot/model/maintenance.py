@@ -45,7 +45,7 @@ class TaskResult:
 
     task: Task
     outcome: Outcome
-    text: str
+    text: Advice
     troubles: tuple[Trouble, ...] = ()
 
 

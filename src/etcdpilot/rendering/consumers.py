@@ -6,6 +6,7 @@ import json
 import re
 from dataclasses import dataclass, field
 
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.consumers import Program
 from etcdpilot.model.versions import Version
 
@@ -53,20 +54,20 @@ RELEASE = re.compile(r"v?(\d+)\.(\d+)(?:\.\d+)?")
 FLANNEL_PREFIX = "/k8s/network"  # where `kv flannel` writes, and what `env --for flannel` prints
 
 
-def first_steps(program: Program) -> tuple[str, ...]:
+def first_steps(program: Program) -> tuple[Advice, ...]:
     """What must be done once before this program can use the cluster."""
     match program:
         case Program.FLANNEL:
             network = '{"Network": "10.244.0.0/16", "Backend": {"Type": "vxlan"}}'
             return (
                 f"flannel reads its network from the key {FLANNEL_PREFIX}/config. Write it before flannel starts, for example:",
-                f"    etcdpilot ctl -- put {FLANNEL_PREFIX}/config '{network}'",
+                Remedy(Command("ctl -- put {}/config {}", FLANNEL_PREFIX, network)),
             )
         case Program.COREDNS:
             return (
                 "CoreDNS reads the DNS names from the keys below /skydns. This is how you set the address of "
                 "www.example.org:",
-                """    etcdpilot ctl -- put /skydns/org/example/www '{"host": "10.0.5.10"}'""",
+                Remedy(Command("ctl -- put /skydns/org/example/www {}", '{"host": "10.0.5.10"}')),
             )
         case _:
             return ()

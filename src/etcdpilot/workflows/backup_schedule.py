@@ -67,8 +67,10 @@ def set_schedule(schedule: str, keep: Mapping[str, int], *, on_members: bool) ->
         if on_members and after is not None and after.on_members.schedule != named:
             raise SpecError(
                 f"{file.path} has another schedule for members: {after.on_members.schedule}.",
-                remedy="Change or delete `schedule` below `on-members` there. Then run:\n"
-                "    etcdpilot backup schedule --on-members",
+                remedy=Remedy(
+                    "Change or delete `schedule` below `on-members` there. Then run:",
+                    Command("backup schedule --on-members"),
+                ),
             )
         return text
 

@@ -177,7 +177,7 @@ def folder_for(root: Path | None) -> Path:
         raise SpecError(
             f"Cannot create {folder}, the directory in which the backup is restored.",
             why=f"{error.strerror}: {error.filename}",
-            remedy="Use another one:\n    export XDG_STATE_HOME=DIRECTORY",
+            remedy=Remedy("Use another one:", Command.shell("export XDG_STATE_HOME=DIRECTORY")),
         ) from error
     return folder
 

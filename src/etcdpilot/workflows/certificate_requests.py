@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.certificates import CertificateSpec, Purpose
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
@@ -221,7 +222,7 @@ def match(
     raise SpecError(
         f"{file} does not belong to a certificate request of {wanted.name}.",
         why=f"Its common name is {facts(leaf).common_name or 'empty'}, and its key was not created here.",
-        remedy="To see the open requests:\n    etcdpilot pki request",
+        remedy=Remedy("To see the open requests:", Command("pki request")),
     )
 
 
@@ -275,14 +276,15 @@ def judged(
             found += look_at_pair(use, texts, root, now).findings
     wrong = [finding for finding in found if finding.stops]
     if wrong:
-        remedy = (
-            "Have the requests signed again. The authority must not change anything in them. To see them:\n"
-            "    etcdpilot pki request"
+        remedy = Remedy(
+            "Have the requests signed again. The authority must not change anything in them. To see them:",
+            Command("pki request"),
         )
         if all(each.rule == "TLS-010" for each in wrong):
-            remedy = (
-                "If an intermediate authority signed them, import its certificate too. If another authority signed them, "
-                "name it:\n    etcdpilot pki import --ca CA.crt FILES…"
+            remedy = Remedy(
+                "If an intermediate authority signed them, import its certificate too. If another authority "
+                "signed them, name it:",
+                Command("pki import --ca CA.crt FILES…"),
             )
         raise SpecError(
             "These certificates cannot be used. Nothing was imported.",

@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.users import ROOT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import PASSWORDS
@@ -30,7 +31,7 @@ def with_login(chosen: SelectedCluster, program: Program, access: ClientAccess) 
 
 def find_certificate(
     chosen: SelectedCluster, program: Program
-) -> tuple[tuple[str, ...], tuple[str, ...]]:
+) -> tuple[tuple[str, ...], tuple[Advice, ...]]:
     """The paths of CA, certificate and key of a program, and what must be done to have them."""
     from etcdpilot.model.consumers import DEFAULTS
     from etcdpilot.rendering.consumer_files import default_paths
@@ -40,17 +41,17 @@ def find_certificate(
     for consumer in chosen.wanted.consumers:
         if consumer.program is program:
             return default_paths(consumer), (
-                f"`etcdpilot apply` writes these files on the hosts of {name}.",
+                Command("apply") + f" writes these files on the hosts of {name}.",
             )
     for client in reversed(issued_clients(StateFolder(chosen.state.absolute()))):
         if client.name == name:
             place = f"{client.directory}/{name}"
             return (f"{client.directory}/ca.crt", f"{place}.crt", f"{place}.key"), ()
     directory = DEFAULTS[program].certificates
-    without_user = " --without-user" if program.uses_http else ""
+    without_user = "--without-user" if program.uses_http else ""
     needed = (
         f"Create these files, and copy them to {directory} on the hosts of {name}:",
-        f"    etcdpilot pki client {name}{without_user} --out {name}",
+        Remedy(Command("pki client {}", name).plus(without_user).option("--out", name)),
     )
     return (f"{directory}/ca.crt", f"{directory}/{name}.crt", f"{directory}/{name}.key"), needed
 

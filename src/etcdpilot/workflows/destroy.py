@@ -7,7 +7,6 @@ CA keys, the journal and the backups is renamed, too.
 from __future__ import annotations
 
 import json
-import shlex
 import shutil
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -17,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.files.reading import read_text
 from etcdpilot.libs.yaml_text import read_document
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, HostFailed, Refused
 from etcdpilot.model.operations import OpenOperation, OperationKind
 from etcdpilot.model.plans import Plan
@@ -197,9 +197,12 @@ def require_all_reached(names: tuple[str, ...], only_host: str) -> None:
             names[0],
             f"{listed(names)} could not be reached, so etcd is still installed there.",
             why="etcd was removed from all other hosts.",
-            remedy="When the host is back, run this again:\n    etcdpilot destroy\n"
-            "If the machine is gone for good:\n    etcdpilot destroy "
-            + " ".join(f"--gone {shlex.quote(name)}" for name in names),
+            remedy=Remedy(
+                "When the host is back, run this again:",
+                Command("destroy", again=True),
+                "If the machine is gone for good:",
+                Command("destroy", again=True).option("--gone", *names),
+            ),
         )
 
 
@@ -212,7 +215,9 @@ def archive(root: Path, cluster: str, now: datetime) -> Path:
             raise Busy(
                 f"{root} cannot be renamed yet, because `upkeep run` is at work in it.",
                 why="Everything else is done.",
-                remedy="Wait until it has finished, then run this again:\n    etcdpilot destroy",
+                remedy=Remedy(
+                    "Wait until it has finished, then run this again:", Command("destroy")
+                ),
             )
         RecordDirectory(place.parent).make()
         root.rename(place)
@@ -226,5 +231,8 @@ def refuse_member(wanted: ClusterSpec, host: str) -> None:
         if member.host == host:
             raise Refused(
                 f"{host} is the host of {member.name}, which belongs to {wanted.name}.",
-                remedy=f"Remove the member, which also frees its host:\n    etcdpilot member remove {member.name}",
+                remedy=Remedy(
+                    "Remove the member, which also frees its host:",
+                    Command("member remove {}", member.name),
+                ),
             )

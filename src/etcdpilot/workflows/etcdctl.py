@@ -9,6 +9,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import NoReturn
 
+from etcdpilot.model.advice import mention
 from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.users import ROOT
@@ -166,7 +167,7 @@ def require_loopback_named(chosen: SelectedCluster) -> None:
         raise Refused(
             "etcdctl cannot reach these members through SSH with their present certificates.",
             why="It would connect to them by 127.0.0.1, which their certificates do not name.",
-            remedy="Use `etcdpilot kv` instead, or run etcdctl on one of the hosts.",
+            remedy=f"Use {mention('kv')} instead, or run etcdctl on one of the hosts.",
         )
 
 

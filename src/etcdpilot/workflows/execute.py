@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Protocol
 from etcdpilot.files.reading import folder_of, read_text
 from etcdpilot.files.writing import write_again
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, LeftUnhealthy, StalePlanError
 from etcdpilot.model.events import Event, Planned
 from etcdpilot.model.learners import without_learners
@@ -499,7 +500,7 @@ def require_the_same(expected: Plan, now: Plan) -> None:
         raise StalePlanError(
             "The saved plan is out of date. Nothing was done.",
             why=f"Since it was made, {difference}.",
-            remedy="Create a new plan and check it:\n    etcdpilot plan --out plan.json",
+            remedy=Remedy("Create a new plan and check it:", Command("plan --out plan.json")),
         )
 
 
@@ -512,7 +513,7 @@ def require_complete(outcome: Outcome) -> None:
         if outcome.remaining is not None and outcome.remaining.steps:
             raise StalePlanError(
                 "All agreed steps are done, but the cluster has changed meanwhile and needs more steps.",
-                remedy="To see these steps and carry them out:\n    etcdpilot apply",
+                remedy=Remedy("To see these steps and carry them out:", Command("apply")),
             )
         return
     if outcome.remaining is not None:
@@ -523,8 +524,10 @@ def require_complete(outcome: Outcome) -> None:
         f"{listed(names)} {'does' if len(names) == 1 else 'do'} not answer, and the host cannot be reached.",
         why="Everything else matches the cluster file.",
         remedy=workable(
-            "Start the host and run this again. If the machine is gone for good, replace the member:\n"
-            f"    etcdpilot member replace {names[0]} --host HOST",
+            Remedy(
+                "Start the host and run this again. If the machine is gone for good, replace the member:",
+                Command("member replace {} --host HOST", names[0]),
+            ),
             UpgradeFirst.of(outcome.wanted, oldest, names) if oldest else None,
         ),
     )

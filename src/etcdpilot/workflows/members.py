@@ -66,7 +66,7 @@ def with_member(
     if host is None and file.wanted.abilities.needs_host:
         raise SpecError(
             f"{name} needs a host.",
-            remedy=f"Add it to the command:\n    etcdpilot member add {name} HOST",
+            remedy=Remedy("Add it to the command:", Command("member add {} HOST", name)),
         )
     if host is not None and file.wanted.abilities.needs_host:
         entry["host"] = host
@@ -137,7 +137,7 @@ async def id_to_replace(name: str, file: CurrentFile, host: str | None) -> str:
         return ""
     raise SpecError(
         f"{name} is not a member of {file.wanted.name}.",
-        remedy="To see the members:\n    etcdpilot member list",
+        remedy=Remedy("To see the members:", Command("member list")),
     )
 
 
@@ -151,9 +151,12 @@ async def require_host(name: str, context: ClusterContext) -> None:
             name,
             f"The host of {name} cannot be reached, so no new member can start there.",
             why=error.why or error.what,
-            remedy="If the machine is gone for good, name another one:\n"
-            f"    etcdpilot member replace {name} --host HOST\n"
-            "Otherwise start the host, and run:\n    etcdpilot apply",
+            remedy=Remedy(
+                "If the machine is gone for good, name another one:",
+                Command("member replace {} --host HOST", name),
+                "Otherwise start the host, and run:",
+                Command("apply"),
+            ),
         ) from None
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -112,9 +111,9 @@ def read_plan(path: Path) -> SavedPlan:
         if path.suffix in (".yaml", ".yml"):
             raise SpecError(
                 f"{path} is not a saved plan.",
-                remedy=f"To apply a cluster file:\n    etcdpilot apply -f {shlex.quote(str(path))}",
+                remedy=Remedy("To apply a cluster file:", Command("apply -f {}", path)),
             ) from error
-        again = "Write one with this version of etcdpilot:\n    etcdpilot plan --out plan.json"
+        again = Remedy("Write one with this version of etcdpilot:", Command("plan --out plan.json"))
         raise SpecError(
             f"{path} is not a plan that can be carried out.", why=f"{error}.", remedy=again
         ) from error

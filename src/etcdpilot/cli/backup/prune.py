@@ -8,6 +8,7 @@ import click
 
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
+from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_store
 from etcdpilot.console.invocation import (
     FILE,
@@ -15,7 +16,6 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.suggestions import say
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 
 

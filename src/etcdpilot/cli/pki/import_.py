@@ -9,17 +9,18 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.invocation import (
     FILE,
     OUTPUT,
     Invocation,
     shared,
 )
-from etcdpilot.console.suggestions import completed
 from etcdpilot.console.text import clean
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.reading import is_stream
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
@@ -57,7 +58,7 @@ def import_(
     chosen, texts = call.select_cluster(), [(str(path), read(path)) for path in files]
     trusted = [read(path) if path else None for path in (ca, peer_ca)]
     taken = asyncio.run(import_signed(chosen, texts, trusted[0], trusted[1]))
-    click.echo(import_as_json(taken) if call.wants_json else completed(import_as_text(taken)))
+    click.echo(import_as_json(taken) if call.wants_json else shown(import_as_text(taken)))
 
 
 def read(path: Path) -> bytes:
@@ -71,15 +72,13 @@ def read(path: Path) -> bytes:
         raise SpecError(f"{path} cannot be read.", why=f"{error.strerror}.") from None
 
 
-def import_as_text(taken: ImportedCertificates) -> str:
+def import_as_text(taken: ImportedCertificates) -> Remedy:
     lines = [f"! {Path(each.where).stem} {each.what}. {each.why}" for each in taken.warnings]
     trusted = [*(f"the certificate of {name}" for name in taken.names), *taken.authorities]
     lines.append(f"Imported: {', '.join(trusted)}.")
     if taken.missing:
-        lines.append(f"Still missing: {', '.join(taken.missing)}.")
-    else:
-        lines.append("Nothing is missing. To install them:\n    etcdpilot apply")
-    return "\n".join(clean(line) if "\n" not in line else line for line in lines)
+        return Remedy(*map(clean, lines), clean(f"Still missing: {', '.join(taken.missing)}."))
+    return Remedy(*map(clean, lines), "Nothing is missing. To install them:", Command("apply"))
 
 
 def import_as_json(taken: ImportedCertificates) -> str:

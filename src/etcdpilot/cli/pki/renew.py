@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import shown
+from etcdpilot.console.advice import say, shown
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import execute_on
 from etcdpilot.console.invocation import (
@@ -17,7 +17,6 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import wrapped
 
 if TYPE_CHECKING:

@@ -9,15 +9,16 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.invocation import (
     FILE,
     OUTPUT,
     Invocation,
     shared,
 )
-from etcdpilot.console.suggestions import completed
 from etcdpilot.console.text import clean
 from etcdpilot.files.writing import write_private
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def request(call: Invocation, names: tuple[str, ...], out: Path | None) -> None:
     made = asyncio.run(request_certificates(call.select_cluster(), names))
     if out is not None:
         made = tuple(copy_request(each, out) for each in made)
-    click.echo(requests_as_json(made) if call.wants_json else completed(requests_as_text(made)))
+    click.echo(requests_as_json(made) if call.wants_json else shown(requests_as_text(made)))
 
 
 def copy_request(made: SigningRequest, folder: Path) -> SigningRequest:
@@ -59,17 +60,23 @@ def copy_request(made: SigningRequest, folder: Path) -> SigningRequest:
     return replace(made, path=to)
 
 
-def requests_as_text(made: tuple[SigningRequest, ...]) -> str:
+def requests_as_text(made: tuple[SigningRequest, ...]) -> Advice:
     if not made:
-        return "No request is waiting for a signature. To request new certificates for a member:  etcdpilot pki request NAME"
+        return (
+            "No request is waiting for a signature. To request new certificates for a member:  "
+            + Command("pki request NAME")
+        )
     lines = [
         f"{clean(str(each.path))}  {clean(each.spec.common_name)}"
         + (f" for {clean(', '.join(each.spec.hosts))}" if each.spec.hosts else ", a client")
         + (f"  ({clean(each.why)})" if each.why else "  (already waiting)")
         for each in made
     ]
-    after = "Have the requests signed, then import the certificates:\n    etcdpilot pki import --ca CA.crt FILES…"
-    return "\n".join([*lines, "", after])
+    after = Remedy(
+        "Have the requests signed, then import the certificates:",
+        Command("pki import --ca CA.crt FILES…"),
+    )
+    return Remedy(*lines, "\n" + after)
 
 
 def requests_as_json(made: tuple[SigningRequest, ...]) -> str:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.certificates import CLIENTS_READY
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.invocation import (
@@ -17,7 +18,6 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.rotation import PHASES, RotationPhase

@@ -16,7 +16,6 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.suggestions import completed
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
@@ -35,7 +34,7 @@ def status(call: Invocation) -> None:
     from etcdpilot.console.certificates import report_document, report_text
 
     found = asyncio.run(make_report(call.choose_cluster(), call.external))
-    click.echo(report_document(found) if call.wants_json else completed(report_text(found)))
+    click.echo(report_document(found) if call.wants_json else report_text(found))
     sys.exit(1 if found.is_due else 0)
 
 

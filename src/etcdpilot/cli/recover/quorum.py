@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.invocation import (
     DIFF,
@@ -23,7 +24,6 @@ from etcdpilot.console.restores import (
     after_text,
     confirm_restore,
 )
-from etcdpilot.console.suggestions import say
 from etcdpilot.console.text import columns
 from etcdpilot.model.survivors import Survivor, most_advanced
 

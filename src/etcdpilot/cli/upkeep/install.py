@@ -62,11 +62,13 @@ def check_as_root(chosen: SelectedCluster, job: Job, *, force: bool) -> None:
     from etcdpilot.workflows.timers.scheduling import require_systemd
 
     require_systemd(Command("upkeep install"))
-    continue_as_root(Remedy("Or print a line for your crontab:", Command("upkeep install --cron")))
+    continue_as_root(
+        Remedy("Or print a line for your crontab:", Command("upkeep install --cron", again=True))
+    )
     try:
         click.echo(asyncio.run(try_out(chosen, job)))
     except HostFailed as error:
         if not force:
-            error.remedy = "To install the timer anyway, add --force."
+            error.advice = Remedy("To install the timer anyway, add --force.")
             raise
         click.echo(f"! {error.what} {error.why}", err=True)

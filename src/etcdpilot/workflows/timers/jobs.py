@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import shlex
 import zlib
 from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.permissions import find_weakness, own_code, user_name
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.backups import DAILY
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.rendering.schedule import Job, cron_line
@@ -81,15 +81,16 @@ def require_files_of_root(chosen: SelectedCluster, command: str) -> None:
             raise Refused(
                 f"The timer would run this etcdpilot as root, but {owner} can change it.",
                 why=f"{place} belongs to {owner}.",
-                remedy=f"Install etcdpilot as root, for example in /opt/etcdpilot. Or:\n{as_user(chosen, owner, command)}",
+                remedy="Install etcdpilot as root, for example in /opt/etcdpilot. Or:\n"
+                + as_user(chosen, owner, command),
             )
 
 
-def as_user(chosen: SelectedCluster, user: str, command: str) -> str:
-    return (
-        "Give the state directory to the user who manages this cluster; the timer then runs as that user:\n"
-        f"    chown -R {user} {shlex.quote(str(chosen.state))}\n"
-        f"    etcdpilot -f {shlex.quote(str(chosen.file))} {command}"
+def as_user(chosen: SelectedCluster, user: str, command: str) -> Advice:
+    return Remedy(
+        "Give the state directory to the user who manages this cluster; the timer then runs as that user:",
+        Command.shell("chown -R {} {}", user, chosen.state),
+        replace(Command.recorded(command), again=True),
     )
 
 

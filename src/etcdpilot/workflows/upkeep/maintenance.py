@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
 from etcdpilot.model.health import SAME_DATA
@@ -57,7 +58,9 @@ async def result_of(task: Task, cluster: MaintainedCluster) -> TaskResult:
     try:
         return await WORK[task](cluster)
     except NotInCharge as error:
-        error.remedy += "\nIf a timer runs here, remove it:\n    etcdpilot upkeep install --remove"
+        error.advice += Remedy(
+            "\nIf a timer runs here, remove it:", Command("upkeep install --remove")
+        )
         raise
     except Proposed as error:
         return done(task, error.what)
@@ -76,15 +79,15 @@ def with_verdict(result: TaskResult, cluster: MaintainedCluster) -> TaskResult:
     if unhealthy is None:
         return result
     troubles = (*result.troubles, *failed(result.task, unhealthy).troubles)
-    return TaskResult(result.task, Outcome.FAILED, f"{result.text}; {unhealthy.what}", troubles)
+    return TaskResult(result.task, Outcome.FAILED, result.text + f"; {unhealthy.what}", troubles)
 
 
 def failed(task: Task, error: EtcdpilotError) -> TaskResult:
-    trouble = Trouble(task.value, error.what, error.why, error.remedy)
+    trouble = Trouble(task.value, error.what, error.why, error.advice)
     return TaskResult(task, Outcome.FAILED, error.what, (trouble,))
 
 
-def done(task: Task, text: str) -> TaskResult:
+def done(task: Task, text: Advice) -> TaskResult:
     return TaskResult(task, Outcome.DONE, text)
 
 
@@ -141,7 +144,7 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
     what = "The data of the members was compared, and is not equal."
     if not found.checked:
         what = "The data of the members could not be compared."
-    remedy = "To see the cause, and what to do:\n    etcdpilot doctor --compare-data"
+    remedy = Remedy("To see the cause, and what to do:", Command("doctor --compare-data"))
     trouble = Trouble(Task.COMPARE.value, what, found.why, remedy)
     return TaskResult(Task.COMPARE, Outcome.FAILED, what, (trouble,))
 
@@ -162,8 +165,8 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
             return done(Task.TEST_RESTORE, text)
     what = f"The backup {manifest.name} was restored in a test, but the restored data differs from the snapshot."
     why = "\n".join(found.found.differences)
-    remedy = (
-        "Take a new backup, and test it:\n    etcdpilot backup save\n    etcdpilot backup drill"
+    remedy = Remedy(
+        "Take a new backup, and test it:", Command("backup save"), Command("backup drill")
     )
     trouble = Trouble(Task.TEST_RESTORE.value, what, why, remedy)
     return TaskResult(Task.TEST_RESTORE, Outcome.FAILED, what, (trouble,))
@@ -180,7 +183,7 @@ async def diagnose(cluster: MaintainedCluster) -> TaskResult:
     if troubles:
         text = f"found {listed(tuple(dict.fromkeys(each.rule for each in bad)))}"
         return TaskResult(Task.DOCTOR, Outcome.FAILED, text, troubles)
-    minor = f"no errors; {len(found)} less urgent: etcdpilot doctor" if found else "no findings"
+    minor = f"no errors; {len(found)} less urgent: " + Command("doctor") if found else "no findings"
     return done(Task.DOCTOR, minor)
 
 
