@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import json
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -113,10 +112,6 @@ def write_again(path: Path, data: bytes) -> None:
         write_private(path, data, mode, Owner(known.st_uid, known.st_gid))
     except OSError:
         write_private(path, data, mode)
-
-
-def write_json(path: Path, value: object) -> None:
-    write_private(path, json.dumps(value, indent=1).encode())
 
 
 def delete(path: Path, directory: int | None) -> None:
