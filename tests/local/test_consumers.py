@@ -134,6 +134,17 @@ def put_address(cluster: Cluster, address: str) -> None:
 
 
 @needs_patroni
+@pytest.mark.timeout(240)
+def test_the_failover_of_patroni_is_paused_while_members_are_defragmented(
+    cluster: Cluster, nodes: list[Patroni]
+) -> None:
+    assert cluster.run_and_kill("before:2", "defrag", "--all", "--yes").code == KILLED
+    assert nodes[0].status()["pause"]
+    cluster.run("defrag", "--all", "--yes")
+    assert not nodes[0].status().get("pause") and not demotions(nodes[0])
+
+
+@needs_patroni
 @pytest.mark.timeout(900 if LONG else 240)
 def test_patroni_keeps_its_primary_through_every_change_of_the_cluster(
     cluster: Cluster, nodes: list[Patroni]
