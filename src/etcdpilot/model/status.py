@@ -59,6 +59,11 @@ class Backups:
     on_members: bool = False  # only the members take backups, and this machine collects them
 
     @property
+    def command(self) -> str:
+        """The verb that brings a new backup."""
+        return "backup collect" if self.on_members else "backup save"
+
+    @property
     def overdue(self) -> bool:
         """Whether a backup was missed: the last one is older than twice the interval."""
         if self.wanted_every is None:
