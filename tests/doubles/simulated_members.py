@@ -22,7 +22,7 @@ from etcdpilot.model.users import AuthObservation
 from etcdpilot.model.versions import Version
 from etcdpilot.observing.members import SILENT, membership
 from etcdpilot.platforms.member_files import all_files
-from etcdpilot.workflows.opening import listed_member_ids
+from etcdpilot.workflows.looking import listed_member_ids
 from tests.doubles.simulated_host import SimulatedHost, environment_of
 from tests.doubles.simulation import Simulation
 

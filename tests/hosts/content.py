@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.observing.comparing import compared
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import cluster_file, opening
 from tests.hosts.site import Site
 from tests.local.restoring import fill
 
@@ -40,7 +40,7 @@ def content(site: Site, verb: str, *words: str) -> Any:
 
 
 async def main(verb: str, file: str, state: str, *words: str) -> None:
-    wanted, _ = opening.read_file(Path(file))
+    wanted, _ = cluster_file.read_file(Path(file))
     async with opening.open_cluster(wanted, Path(state)) as site:
         client = site.connection.client()
         match verb:

@@ -16,7 +16,7 @@ from etcdpilot.etcd.txn import Put
 from etcdpilot.hosts.data import look_at_data
 from etcdpilot.model.answers import Access
 from etcdpilot.observing.comparing import Comparison, compared
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import cluster_file, opening
 from tests.extent import LONG
 from tests.local.changing import Cluster
 from tests.local.snapshot_lab import fill_in_bulk
@@ -65,7 +65,7 @@ class Restoring(Cluster):
         all members of the cluster file."""
 
         async def with_client() -> Any:
-            wanted, _ = opening.read_file(self.file)
+            wanted, _ = cluster_file.read_file(self.file)
             async with opening.open_cluster(wanted, self.state) as site:
                 return await work(site.connection.client())
 

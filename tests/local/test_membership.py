@@ -16,7 +16,7 @@ from etcdpilot.model.events import PlanBecameStale
 from etcdpilot.model.plans import Plan
 from etcdpilot.model.steps import RestartMember
 from etcdpilot.planning import proof
-from etcdpilot.workflows import opening, operations
+from etcdpilot.workflows import cluster_file, looking, opening, operations
 from tests.etcd_versions import Etcd, all_versions
 from tests.extent import LONG
 from tests.local.changing import EVERY_MOMENT, Cluster, had_quorum
@@ -418,9 +418,9 @@ def test_the_present_leader_hands_over_before_its_restart_even_if_it_changed_sin
 
 
 async def restart_alone(cluster: Cluster, name: str) -> None:
-    wanted, _ = opening.read_file(cluster.file)
+    wanted, _ = cluster_file.read_file(cluster.file)
     async with opening.open_cluster(wanted, writing(cluster.state)) as site:
-        start = (await opening.look(site, opening.record_identity(site))).observed.membership
+        start = (await looking.look(site, looking.record_identity(site))).observed.membership
         steps = tuple(proof.planned_steps((RestartMember(name, "the test wants it"),), start))
         async for event in operations.apply(site, Plan(wanted.name, start, steps)):
             assert not isinstance(event, PlanBecameStale), event
@@ -448,7 +448,7 @@ def test_a_learner_that_copies_much_data_reports_its_progress(
 
 
 async def filled(cluster: Cluster, megabytes: int) -> None:
-    wanted, _ = opening.read_file(cluster.file)
+    wanted, _ = cluster_file.read_file(cluster.file)
     async with opening.open_cluster(wanted, cluster.state) as site:
         for number in range(megabytes):
             await site.connection.client().kv.put(

@@ -14,7 +14,7 @@ import pytest
 
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import OutOfSpace
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import cluster_file, opening
 from lab.probes import until
 from tests.etcd_versions import Etcd, usual_line, usual_lines
 from tests.extent import LONG
@@ -52,7 +52,7 @@ def small_cluster(folder: Folder, etcd: Etcd) -> None:
 
 
 async def writing(folder: Folder, work: Callable[[Client], Awaitable[int]]) -> int:
-    chosen, _ = opening.read_file(folder.path / "cluster.yaml")
+    chosen, _ = cluster_file.read_file(folder.path / "cluster.yaml")
     async with opening.open_cluster(chosen, folder.path / ".etcdpilot" / "dev") as site:
         return await work(site.connection.client())
 

@@ -23,7 +23,7 @@ from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import AUTHORITIES
 from etcdpilot.state.sealed_copy import generation_of, key_of_passphrase, seal_state
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import cluster_file, opening
 from lab.crash_injection import WITH_CRASH, later
 from tests.etcd_versions import usual_lines
 from tests.extent import LONG
@@ -139,7 +139,7 @@ def raise_alarm(folder: Folder) -> None:
     """NOSPACE, as if the database was full."""
 
     async def work() -> None:
-        wanted, _ = opening.read_file(folder.path / "cluster.yaml")
+        wanted, _ = cluster_file.read_file(folder.path / "cluster.yaml")
         async with opening.open_cluster(wanted, folder.path / ".etcdpilot" / "dev") as context:
             client = context.connection.client()
             (member, *_) = (await client.cluster.list()).members
@@ -256,7 +256,7 @@ def test_certificates_of_three_minutes_never_expire(folder: Folder) -> None:
 def forge_a_copy(dev: Folder) -> None:
     """Store a copy as an attacker could who can write to the store, and who knows the cluster file
     and the token."""
-    wanted, _ = opening.read_file(dev.path / "cluster.yaml")
+    wanted, _ = cluster_file.read_file(dev.path / "cluster.yaml")
     own, forged = dev.path / ".etcdpilot" / "dev", StateFolder(dev.path / "forged")
     forged.store.make()
     shutil.copy(own / "identity.json", forged.root)

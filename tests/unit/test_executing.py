@@ -43,7 +43,7 @@ from etcdpilot.releases.local_binaries import HERE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import ADDRESSES, IDENTITY, Identity
 from etcdpilot.state.restores import note_former, token_hash
-from etcdpilot.workflows import ca_rotation, members, opening, operations
+from etcdpilot.workflows import ca_rotation, cluster_file, looking, members, opening, operations
 from etcdpilot.workflows.ca_rotation import CaRotation
 from etcdpilot.workflows.destroy import Destruction, require_all_reached
 from etcdpilot.workflows.execute import (
@@ -160,7 +160,7 @@ async def test_the_lock_is_renewed_while_the_user_types_a_passphrase(
     )
     asyncio.get_running_loop().call_later(0.01, renewed.set)
     async with opening.open_cluster(
-        opening.interpret(file.read_text(), file)[0], file.parent / "state"
+        cluster_file.interpret(file.read_text(), file)[0], file.parent / "state"
     ) as site:
         await operations.prepare(site, plan_of(WELL))
 
@@ -198,7 +198,7 @@ async def test_a_change_is_complete_if_the_plan_that_was_carried_out_is(
 
 
 def test_an_apply_that_leaves_steps_to_do_ends_with_an_error(file: Path) -> None:
-    wanted, _ = opening.interpret(file.read_text(), file)
+    wanted, _ = cluster_file.interpret(file.read_text(), file)
     agreed = plan_of(WELL, STEP)
     require_complete(Outcome(wanted, agreed, agreed, 1))
     with pytest.raises(StalePlanError, match="needs more"):
@@ -213,7 +213,7 @@ async def test_a_member_that_a_restore_has_left_out_can_be_replaced(
         "members:\n  - {name: a, host: 10.0.0.1}\n  - {name: b, host: 10.0.0.2}\n"
     )
     path = tmp_path / "cluster.yaml"
-    roster = opening.interpret(text, path)[0].roster
+    roster = cluster_file.interpret(text, path)[0].roster
     observed = EtcdObservation(
         Unknown("it was not asked"), tuple((name, Unknown("")) for name in roster.names)
     )
@@ -227,7 +227,9 @@ async def test_a_member_that_a_restore_has_left_out_can_be_replaced(
     edit = members.replace("b", "10.0.0.9", frozenset()).edit
     assert edit is not None
     new = await edit(
-        CurrentFile(path, text, opening.interpret(text, path)[0], StateFolder(tmp_path / "state"))
+        CurrentFile(
+            path, text, cluster_file.interpret(text, path)[0], StateFolder(tmp_path / "state")
+        )
     )
     assert new == text.replace("10.0.0.2", "10.0.0.9")
 
@@ -251,11 +253,11 @@ async def test_the_next_run_forgets_a_replacement_that_was_complete_when_it_was_
 
 
 def test_a_new_local_member_gets_the_given_port_and_a_free_one(file: Path) -> None:
-    wanted, _ = opening.interpret(file.read_text(), file)
+    wanted, _ = cluster_file.interpret(file.read_text(), file)
     current = CurrentFile(file, file.read_text(), wanted, StateFolder(file.parent / "state"))
     for ports in ((2500, None), (None, 2500)):
         text = members.with_member(current, "etcd-3", None, *ports)
-        new = opening.interpret(text, file)[0].member("etcd-3")
+        new = cluster_file.interpret(text, file)[0].member("etcd-3")
         urls = new.advertise_client_urls if ports[0] else new.advertise_peer_urls
         assert urls == ("https://127.0.0.1:2500",)
 
@@ -373,7 +375,7 @@ async def test_the_directory_of_a_release_is_relative_to_the_current_directory(
     current = CurrentFile(
         file,
         file.read_text(),
-        opening.interpret(file.read_text(), file)[0],
+        cluster_file.interpret(file.read_text(), file)[0],
         StateFolder(file.parent),
     )
     here = file.parent.parent
@@ -400,7 +402,7 @@ async def test_an_upgrade_on_this_machine_finds_the_release_unless_a_user_chose_
 
     async def edited_for(release: str) -> str:
         text = file.read_text()
-        wanted = opening.interpret(text, file)[0]
+        wanted = cluster_file.interpret(text, file)[0]
         edit = upgrade_to(release, None).edit
         assert edit is not None
         return await edit(CurrentFile(file, text, wanted, StateFolder(file.parent)))
@@ -421,7 +423,7 @@ async def test_only_saving_the_plan_of_a_new_cluster_records_something(
     monkeypatch.setattr(operations, "plan", planned)
     state = StateFolder(file.parent / "state")
     writing(state).write(IDENTITY, Identity("dev", "t0k3n", "c1", (), formed))
-    chosen = SelectedCluster(file, opening.read_file(file)[0], state.root, ())
+    chosen = SelectedCluster(file, cluster_file.read_file(file)[0], state.root, ())
     await make_plan(chosen, is_saved=is_saved)
     assert bool(state.read(ADDRESSES)) is (is_saved and not formed)
 
@@ -449,8 +451,8 @@ async def test_destroy_includes_a_host_that_missed_a_restore(
         observed = Observation((), EtcdObservation(Unknown("it was not asked"), ()), WELL)
         return planning_input(site.wanted, observed, recorded)
 
-    monkeypatch.setattr(opening, "look", look)
-    async with opening.open_cluster(opening.read_file(file)[0], state) as site:
+    monkeypatch.setattr(looking, "look", look)
+    async with opening.open_cluster(cluster_file.read_file(file)[0], state) as site:
         await Destruction(frozenset()).plan(site)
     assert not is_a_strangers(marker, known[0])
 
@@ -471,7 +473,7 @@ async def test_another_change_abandons_a_destroy_that_has_stopped_no_member(
 
 
 async def test_destroy_refuses_a_lost_member_that_does_not_exist(file: Path) -> None:
-    async with opening.open_cluster(opening.read_file(file)[0], file.parent / "state") as site:
+    async with opening.open_cluster(cluster_file.read_file(file)[0], file.parent / "state") as site:
         with pytest.raises(SpecError, match="There is no member etcd-9"):
             await Destruction(frozenset({"etcd-9"})).plan(site)
 
@@ -483,7 +485,7 @@ def test_the_command_that_finishes_destroy_can_be_copied_for_a_replaced_member()
 
 
 def test_up_refuses_another_port_than_that_of_the_existing_cluster(file: Path) -> None:
-    chosen = SelectedCluster(file, opening.read_file(file)[0], file.parent / "state", ())
+    chosen = SelectedCluster(file, cluster_file.read_file(file)[0], file.parent / "state", ())
     require_same_settings(chosen, UpOptions(None, None, 23790, None, None, False))
     with pytest.raises(SpecError, match="other settings than --port 2379"):
         require_same_settings(chosen, UpOptions(None, None, 2379, None, None, False))

@@ -21,8 +21,8 @@ from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES
+from etcdpilot.workflows.cluster_file import interpret
 from etcdpilot.workflows.machines import document_of, with_kept_timers
-from etcdpilot.workflows.opening import interpret
 from tests.released import inspection
 from tests.released.facts import breaks, fields_of, read_facts
 from tests.released.program import FIRST, HERE, RELEASES

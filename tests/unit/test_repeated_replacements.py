@@ -16,7 +16,7 @@ from etcdpilot.planning.membership import REDUCED_REDUNDANCY
 from etcdpilot.planning.repairs import other_changes
 from etcdpilot.planning.starting import is_housekeeping
 from etcdpilot.state.records import MACHINES
-from etcdpilot.workflows import members, opening
+from etcdpilot.workflows import cluster_file, members
 from etcdpilot.workflows.execute import CurrentFile
 from etcdpilot.workflows.machines import document_of, former_machines, left_machines
 from etcdpilot.workflows.opening import ClusterContext
@@ -40,7 +40,7 @@ class Replacement:
 
     def __init__(self, folder: Path) -> None:
         self.path, self.state = folder / "cluster.yaml", writing(folder / "state")
-        wanted = opening.interpret(TEXT, self.path)[0]
+        wanted = cluster_file.interpret(TEXT, self.path)[0]
         self.state.write(MACHINES, [document_of(each) for each in wanted.members])
         self.site = SimulatedCluster(wanted)
         for each in self.site.plan().steps:
@@ -54,12 +54,12 @@ class Replacement:
     async def edit(self, text: str, host: str) -> str:
         edit = members.replace("b", host, frozenset()).edit
         assert edit is not None
-        wanted = opening.interpret(text, self.path)[0]
+        wanted = cluster_file.interpret(text, self.path)[0]
         return await edit(CurrentFile(self.path, text, wanted, self.state))
 
     def use(self, text: str) -> None:
         """Plan for this cluster file from now on."""
-        wanted = opening.interpret(text, self.path)[0]
+        wanted = cluster_file.interpret(text, self.path)[0]
         former, _ = former_machines(wanted, self.state)
         self.site.wanted = replace(wanted, former=former)
         if former:
@@ -99,7 +99,7 @@ async def test_replacing_a_member_again_looks_for_the_one_that_leaves_on_its_own
     replacement.use(text)
     for each in replacement.plan().steps if votes else ():
         replacement.site.do(each.step)
-    wanted = opening.interpret(await replacement.edit(text, "10.0.0.7"), replacement.path)[0]
+    wanted = cluster_file.interpret(await replacement.edit(text, "10.0.0.7"), replacement.path)[0]
     former, _ = former_machines(wanted, replacement.state)
     assert [each.host for each in former] == [f"10.0.0.{leaves}"]
     others = left_machines(replace(wanted, former=former), replacement.state)

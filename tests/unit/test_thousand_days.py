@@ -39,7 +39,7 @@ from etcdpilot.planning.starting import is_housekeeping
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, Identity
 from etcdpilot.state.upkeep import HISTORY
-from etcdpilot.workflows import machines, opening, operations
+from etcdpilot.workflows import looking, machines, operations
 from etcdpilot.workflows.execute import Change, CurrentFile, Goal, require_no_refusals
 from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.repairs import repair_problems
@@ -317,7 +317,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtu
         return False
 
     monkeypatch.setattr(repairs, "others_reach", others_reach)
-    monkeypatch.setattr(opening, "look", look)
+    monkeypatch.setattr(looking, "look", look)
     monkeypatch.setattr(operations, "plan", plan)
     monkeypatch.setattr("os.fsync", lambda _: None)
     made.append(World(tmp_path, random.Random(request.param)))

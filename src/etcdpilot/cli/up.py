@@ -148,7 +148,7 @@ def local_cluster(
     name: str | None, directory: str | None, requested: UpOptions
 ) -> tuple[SelectedCluster, str]:
     """A local cluster, and which etcd it will run if it is new."""
-    from etcdpilot.workflows.opening import begin_local
+    from etcdpilot.workflows.new_local_cluster import begin_local
 
     called = name_of(name, directory)
     file = Path(directory or LOCAL_FOLDER / called, "cluster.yaml").absolute()

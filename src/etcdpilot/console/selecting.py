@@ -178,6 +178,6 @@ def default_state(path: Path, name: str) -> Path:
 
 
 def read(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
-    from etcdpilot.workflows.opening import read_file
+    from etcdpilot.workflows.cluster_file import read_file
 
     return read_file(path)

@@ -77,9 +77,9 @@ class LocalCluster:
 
     @property
     def wanted(self) -> ClusterSpec:
-        from etcdpilot.workflows import opening
+        from etcdpilot.workflows import cluster_file
 
-        return opening.read_file(self.file)[0]
+        return cluster_file.read_file(self.file)[0]
 
     @property
     def endpoints(self) -> tuple[str, ...]:
@@ -149,10 +149,10 @@ class LocalCluster:
 
     def start(self) -> None:
         """Start the cluster, and wait until it is healthy. After `stop`, it still has its data."""
-        from etcdpilot.workflows import opening
+        from etcdpilot.workflows import new_local_cluster
 
         if not self.file.exists():
-            opening.begin_local(self.file, self._cluster_options, self.options)
+            new_local_cluster.begin_local(self.file, self._cluster_options, self.options)
         self._run(self._apply)
         self._broken.clear()
 

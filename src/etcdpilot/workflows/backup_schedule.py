@@ -23,7 +23,7 @@ from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
 from etcdpilot.state.records import FORMER, SCHEDULES
 from etcdpilot.state.schedules import has_timer, note_members
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import cluster_file, looking
 from etcdpilot.workflows.execute import Change, CurrentFile, Edit, Goal, replace_text
 from etcdpilot.workflows.opening import ClusterContext, LockedContext
 
@@ -44,7 +44,7 @@ async def schedule_on_members(context: ClusterContext, *, remove: bool = False) 
 
     wanted = context.wanted
     schedule = {each.name: member_schedule(wanted, each) for each in wanted.members}
-    inputs = await opening.look(context, remember_identity(context.identity), schedule)
+    inputs = await looking.look(context, remember_identity(context.identity), schedule)
     if remove:
         return unschedule_plan(inputs)
     return schedule_plan(inputs, access_control=await has_access_control(context))
@@ -63,7 +63,7 @@ def set_schedule(schedule: str, keep: Mapping[str, int], *, on_members: bool) ->
         if keep:
             settings["keep"] = keep
         text = set_backup(file.text, settings, **file.place)
-        after = opening.interpret(text, file.path)[0].backup
+        after = cluster_file.interpret(text, file.path)[0].backup
         if on_members and after is not None and after.on_members.schedule != named:
             raise SpecError(
                 f"{file.path} has another schedule for members: {after.on_members.schedule}.",
@@ -165,7 +165,7 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
 async def edit_file(path: Path, state: LockedState, edit: Edit) -> bool:
     """Change only the cluster file, without looking at the cluster. Returns whether it changed."""
     text = read_text(path)
-    edited = await edit(CurrentFile(path, text, opening.interpret(text, path)[0], state))
+    edited = await edit(CurrentFile(path, text, cluster_file.interpret(text, path)[0], state))
     replace_text(path, text, edited)
     return edited != text
 

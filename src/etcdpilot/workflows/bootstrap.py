@@ -10,16 +10,33 @@ import asyncio
 import secrets
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from etcdpilot.etcd import discovery
 from etcdpilot.etcd.client import Client
 from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.bootstrap import ResolvedBootstrap, of_file, runs_discovery_itself
-from etcdpilot.model.cluster import ClusterSpec, Discovery, MemberSpec
-from etcdpilot.model.errors import Refused
+from etcdpilot.model.bootstrap import (
+    ResolvedBootstrap,
+    of_file,
+    runs_discovery_itself,
+    with_settled,
+)
+from etcdpilot.model.cluster import (
+    ClusterSpec,
+    Discovery,
+    MemberSpec,
+    Static,
+)
+from etcdpilot.model.errors import Problem, Refused
 from etcdpilot.model.sentences import listed
+from etcdpilot.state.records import BOOTSTRAP
+from etcdpilot.workflows.opening import ClusterContext
+
+if TYPE_CHECKING:
+    pass
 
 Keep = Callable[[ResolvedBootstrap], None]
 
@@ -157,3 +174,26 @@ def require_room(wanted: ClusterSpec, token: str, there: discovery.Registered) -
     own = {id_of(member, token) for member in wanted.members}
     if any(each not in own for each, _ in there.members):
         raise discovery.full(token, there)
+
+
+async def settle_bootstrap(context: ClusterContext) -> None:
+    """Before a first start with discovery or DNS: find out the token or the names."""
+    written, identity = context.written or context.wanted, context.state.identity()
+    if isinstance(written.bootstrap, Static) or (identity is not None and identity.formed):
+        return
+    from etcdpilot.observing.names import look_at_names
+    from etcdpilot.planning.names import settled_names, warnings_of_names
+
+    if isinstance(written.bootstrap, Discovery):
+        settled, warnings = await settle_discovery(
+            written, context.state.read(BOOTSTRAP), partial(context.state.assume, BOOTSTRAP)
+        )
+    else:
+        observed = await look_at_names(with_settled(written, None), context.hosts)
+        settled, warnings = settled_names(written, observed), warnings_of_names(written, observed)
+        context.state.assume(BOOTSTRAP, settled)
+    context.wanted = context.hosts.wanted = with_settled(written, settled)
+    context.warnings = (
+        *context.warnings,
+        *(Problem("bootstrap", 0, 0, "", each) for each in warnings),
+    )

@@ -21,7 +21,7 @@ from etcdpilot.planning.rotation import clients_of_old_authority, rotation_plan
 from etcdpilot.state.clients import issued_clients, note_announced
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RETIRED_AUTHORITIES
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import looking
 from etcdpilot.workflows.certificates import RESTART, with_new_certificates
 from etcdpilot.workflows.execute import Change, Goal, Outcome
 from etcdpilot.workflows.opening import ClusterContext, LockedContext
@@ -84,7 +84,7 @@ class CaRotation:
 
     async def plan_up_to(self, context: ClusterContext, phase: RotationPhase) -> Plan:
         """The plan up to a phase, or the rest of an interrupted one."""
-        inputs = await opening.look_at_whole_cluster(context)
+        inputs = await looking.look_at_whole_cluster(context)
         # The record is written first. After an interruption, the old certificate may be left.
         clients = tuple(
             replace(client, authority_key_id=facts.authority_key_id or "")

@@ -15,7 +15,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, MACHINES
 from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import looking
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.selected import need_credentials
 
@@ -56,7 +56,7 @@ async def renew(context: ClusterContext) -> Plan:
     from etcdpilot.planning.rotation import renewal_plan
 
     clients = tuple(client for client, _ in clients_here(context.state))
-    return renewal_plan(await opening.look_at_whole_cluster(context), clients)
+    return renewal_plan(await looking.look_at_whole_cluster(context), clients)
 
 
 async def renew_due(context: ClusterContext) -> Plan:
@@ -68,7 +68,7 @@ async def renew_due(context: ClusterContext) -> Plan:
     now = context.clock.now()
     here = clients_here(context.state)
     clients = tuple(client for client, facts in here if is_running_out(facts, now))
-    return due_renewals_plan(await opening.look_at_whole_cluster(context), clients)
+    return due_renewals_plan(await looking.look_at_whole_cluster(context), clients)
 
 
 def rescue(*, new_authority: bool) -> Change:
@@ -99,7 +99,7 @@ async def plan_rescue(context: ClusterContext, *, new_authority: bool) -> Plan:
     from etcdpilot.planning.rescue import rescue_plan
 
     await recover_identity(context)
-    inputs = await opening.look_with_consumers(context, opening.record_identity(context))
+    inputs = await looking.look_with_consumers(context, looking.record_identity(context))
     return rescue_plan(inputs, new_authority=new_authority)
 
 
@@ -115,7 +115,7 @@ async def recover_identity(context: ClusterContext) -> None:
         return
     from etcdpilot.observing.lost_state import identity_of_hosts
 
-    inputs = await opening.look(context, remember_identity(context.identity))
+    inputs = await looking.look(context, remember_identity(context.identity))
     if found := identity_of_hosts(context.wanted, inputs.observed):
         context.state.assume(IDENTITY, found)
 

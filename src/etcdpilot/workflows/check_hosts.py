@@ -12,7 +12,8 @@ from etcdpilot.hosts import measuring
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.host_checks import HostCheck, HostReport, Link
 from etcdpilot.model.restoring import DEFAULT_QUOTA
-from etcdpilot.workflows.opening import look_at_whole_cluster, settle_bootstrap
+from etcdpilot.workflows.bootstrap import settle_bootstrap
+from etcdpilot.workflows.looking import look_at_whole_cluster
 from etcdpilot.workflows.operations import planned
 
 if TYPE_CHECKING:

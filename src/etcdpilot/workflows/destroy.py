@@ -32,7 +32,7 @@ from etcdpilot.state.records import FORMER, KEPT_DATA, SCHEDULES, KeptData
 from etcdpilot.state.schedules import is_installed, timer_name, upkeep_timer
 from etcdpilot.state.store import RecordDirectory
 from etcdpilot.state.upkeep import only_run
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import looking
 from etcdpilot.workflows.execute import Agreement, Change, Dialog, Goal, execute
 from etcdpilot.workflows.machines import left_machines
 from etcdpilot.workflows.opening import ClusterContext, LockedContext
@@ -84,7 +84,7 @@ class Destruction:
         require_known(context.wanted, tuple(self.gone))
         # A machine that missed a restore still has the identity from before it.
         recorded = replace(remember_identity(context.identity), former=context.state.read(FORMER))
-        inputs = await opening.look(context, recorded)
+        inputs = await looking.look(context, recorded)
         gone = self.gone | self.left.keys()
         self.not_reached = tuple(name for name in inputs.observed.unreachable if name not in gone)
         lost = {name: context.wanted.machine(name).host for name in self.gone}

@@ -132,10 +132,10 @@ async def diagnose_cluster(
     from etcdpilot.observing.recorded_state import remember
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
-    from etcdpilot.workflows.opening import with_others, with_users_observed
+    from etcdpilot.workflows.looking import with_provided, with_users_observed
 
     known = with_recent_certificates(earlier)
-    recorded = with_others(context, remember(context.state, context.identity))
+    recorded = with_provided(context, remember(context.state, context.identity))
     files = all_files(context.wanted, recorded)
     schedules = kept_schedules(context.wanted, recorded)
     asked = {name: (*each, *schedules.get(name, ())) for name, each in files.items()}

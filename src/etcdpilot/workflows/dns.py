@@ -10,7 +10,7 @@ from etcdpilot.model.cluster import ClusterSpec, Dns
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.observing.names import look_at_names
 from etcdpilot.planning.names import name_findings, peers_in_dns
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import looking, opening
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
@@ -27,7 +27,7 @@ async def check_records(
         observed = await look_at_names(context.wanted, context.hosts)
         return observed, (
             *name_findings(context.wanted, observed),
-            *await opening.certificate_name_findings(context),
+            *await looking.certificate_name_findings(context),
         )
 
 

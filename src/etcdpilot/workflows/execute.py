@@ -41,7 +41,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.runs import RunRecord, recorded
 from etcdpilot.state.users import keep_root_password
-from etcdpilot.workflows import opening, operations
+from etcdpilot.workflows import cluster_file, opening, operations
 from etcdpilot.workflows.locking import hosts_locked, keep_findings
 from etcdpilot.workflows.machines import note_machines
 from etcdpilot.workflows.opening import ClusterContext, LockedContext
@@ -228,11 +228,11 @@ class EditedFile:
 
 async def read_and_edit(path: Path, state: StateFolder, change: Change) -> EditedFile:
     before = text = read_text(path)
-    wanted, warnings = opening.interpret(text, path)
+    wanted, warnings = cluster_file.interpret(text, path)
     wanted_before = wanted
     if change.edit is not None:
         text = await change.edit(CurrentFile(path, before, wanted, state))
-        wanted, warnings = opening.interpret(text, path)
+        wanted, warnings = cluster_file.interpret(text, path)
     if change.origin is Origin.FIRST_RELEASE:
         wanted = first_release.as_it_read(wanted)
     return EditedFile(path, before, text, wanted, warnings, wanted_before)

@@ -13,7 +13,7 @@ from etcdpilot.model.operations import OpenOperation, OperationKind, ReplacedMem
 from etcdpilot.model.plans import Plan, PlanningInput
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning import external_members as planning
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import looking
 from etcdpilot.workflows.opening import ClusterContext, LockedContext
 
 
@@ -110,7 +110,7 @@ async def move(context: ClusterContext, name: str, host: str) -> Plan:
 
 
 async def look(context: ClusterContext) -> PlanningInput:
-    return await opening.look(context, remember_identity(context.identity))
+    return await looking.look(context, remember_identity(context.identity))
 
 
 def find(context: ClusterContext, name: str) -> MemberSpec | None:

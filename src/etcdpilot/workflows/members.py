@@ -15,7 +15,7 @@ from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.planning.membership import ABSENT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES
-from etcdpilot.workflows import external_members, opening, operations
+from etcdpilot.workflows import cluster_file, external_members, opening, operations
 from etcdpilot.workflows.execute import Change, CurrentFile
 from etcdpilot.workflows.machines import note_second_replacement
 from etcdpilot.workflows.opening import ClusterContext
@@ -259,4 +259,6 @@ def cluster_with(
     file = CurrentFile(
         chosen.file, read_text(chosen.file), chosen.wanted, StateFolder(chosen.state)
     )
-    return opening.interpret(with_member(file, name, host, client_port, peer_port), file.path)[0]
+    return cluster_file.interpret(with_member(file, name, host, client_port, peer_port), file.path)[
+        0
+    ]

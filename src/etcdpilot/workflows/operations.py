@@ -11,17 +11,10 @@ from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.model.membership import MemberState
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
+from etcdpilot.workflows.bootstrap import settle_bootstrap
+from etcdpilot.workflows.looking import look, look_at_whole_cluster, record_identity
 from etcdpilot.workflows.machines import note_newcomers
-from etcdpilot.workflows.opening import (
-    RELEASE,
-    ClusterContext,
-    LockedContext,
-    journal_of,
-    look,
-    look_at_whole_cluster,
-    record_identity,
-    settle_bootstrap,
-)
+from etcdpilot.workflows.opening import RELEASE, ClusterContext, LockedContext, journal_of
 from etcdpilot.workflows.returned import include_returned_hosts
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ from etcdpilot.model.plans import Plan
 from etcdpilot.model.saved_plans import change_in, files_in, plan_from_document, plan_to_document
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import cluster_file, opening
 from etcdpilot.workflows.execute import Change
 from etcdpilot.workflows.selected import SelectedCluster
 
@@ -80,7 +80,7 @@ def require_same_files(then: Mapping[str, str], now: Mapping[str, str]) -> None:
 async def make_plan(chosen: SelectedCluster, *, is_saved: bool) -> Plan:
     """Plan without the lock. A saved plan of a new cluster relies on its token, so that is
     recorded. The plan cannot carry it: a discovery token is a secret."""
-    from etcdpilot.workflows import opening, operations
+    from etcdpilot.workflows import operations
     from etcdpilot.workflows.unfinished import require_allowed
 
     async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
@@ -152,7 +152,7 @@ def applying_proposal(
     try:
         yield replace(change_for(proposed), expected=plan)
     except StalePlanError as error:
-        hosts = {each.name: each.host for each in opening.read_file(chosen.file)[0].members}
+        hosts = {each.name: each.host for each in cluster_file.read_file(chosen.file)[0].members}
         error.advice = Remedy("To see what is proposed now:", Command("upkeep run"))
         if proposed.host and hosts.get(proposed.member) == proposed.host:
             error.advice = Remedy("This change was begun already. To finish it:", Command("apply"))

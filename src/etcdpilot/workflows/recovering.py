@@ -36,7 +36,7 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER
 from etcdpilot.state.restores import has_switched, note_restore, unfinished
 from etcdpilot.state.store import LOCK
-from etcdpilot.workflows import opening, operations
+from etcdpilot.workflows import cluster_file, looking, new_local_cluster, opening, operations
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.revisions import present_floor, recorded_floor
 
@@ -169,22 +169,22 @@ async def plan(context: ClusterContext, restore: Restore) -> Plan:
     )
     if identity is None:
         recorded = replace(recorded, token="", cluster_id="", member_ids=())
-    recorded = opening.with_others(context, recorded)
-    found = restore_plan(await opening.look(context, recorded), restore)
+    recorded = looking.with_provided(context, recorded)
+    found = restore_plan(await looking.look(context, recorded), restore)
     if any(isinstance(each.step, PrepareData) for each in found.steps):
         await require_unchanged(restore.source)
     return found
 
 
 async def has_quorum(context: ClusterContext) -> bool:
-    inputs = await opening.look(context, remember(context.state, context.identity))
+    inputs = await looking.look(context, remember(context.state, context.identity))
     return inputs.observed.membership.quorum.holds
 
 
 async def look_for_survivors(context: ClusterContext, options: RestoreOptions) -> SurvivorCollector:
     """The members whose data can be used. Refused if the cluster has a quorum, or can get it
     back."""
-    inputs = await opening.look(context, remember(context.state, context.identity))
+    inputs = await looking.look(context, remember(context.state, context.identity))
     if refusals := tuple(quorum_refusals(inputs, options.lost)):
         raise refusals[0].error
     found = find_survivors(inputs, options.lost)
@@ -290,8 +290,10 @@ async def drill(
         await remove_temporary_cluster(folder)
         begun = clock.monotonic()
         quota = str(max(DEFAULT_QUOTA, path.stat().st_size * 2))
-        opening.begin_local(folder / CLUSTER_FILE, options, {"quota-backend-bytes": quota})
-        wanted, _ = opening.read_file(folder / CLUSTER_FILE)
+        new_local_cluster.begin_local(
+            folder / CLUSTER_FILE, options, {"quota-backend-bytes": quota}
+        )
+        wanted, _ = cluster_file.read_file(folder / CLUSTER_FILE)
         try:
             async with opening.open_cluster(wanted, held) as opened:
                 context = opening.with_lock(opened, held)
@@ -315,7 +317,7 @@ async def drill(
 async def remove_temporary_cluster(folder: Path) -> None:
     """Kill the members of a temporary cluster, and delete its files."""
     if (folder / CLUSTER_FILE).exists():
-        wanted, _ = opening.read_file(folder / CLUSTER_FILE)
+        wanted, _ = cluster_file.read_file(folder / CLUSTER_FILE)
         for member in wanted.members:
             host = LocalHost(member.name, member.paths.config, member.paths.data)
             host.kill(signal.SIGKILL)

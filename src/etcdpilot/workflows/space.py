@@ -10,7 +10,7 @@ from etcdpilot.model.space_steps import DefragmentMember
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import looking
 from etcdpilot.workflows.execute import Change, Goal
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.rolling import require_members
@@ -24,7 +24,7 @@ async def defragment(
     """The plan that defragments the members, one at a time, the leader last. Members that this run
     has already defragmented are left out."""
     recorded = replace(remember_identity(context.identity), paused=paused_programs(context.state))
-    inputs = await opening.look(context, recorded)
+    inputs = await looking.look(context, recorded)
     done = frozenset(step.member for step in context.done if isinstance(step, DefragmentMember))
     return defrag_plan(inputs, worth, only, done)
 
@@ -33,7 +33,7 @@ async def make_room(
     context: ClusterContext, keep: int = KEPT_REVISIONS, up_to: int = 0, *, prove: bool = True
 ) -> Plan:
     """The plan that repairs a cluster that is read-only because its database is full."""
-    inputs = await opening.look(context, remember_identity(context.identity))
+    inputs = await looking.look(context, remember_identity(context.identity))
     return nospace_plan(inputs, keep, up_to, prove=prove)
 
 

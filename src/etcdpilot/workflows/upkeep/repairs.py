@@ -16,7 +16,7 @@ from etcdpilot.planning.repairs import (
     free_spares,
 )
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
-from etcdpilot.workflows import opening
+from etcdpilot.workflows import looking
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
     Postponed,
@@ -54,7 +54,7 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
 async def look_for_problems(cluster: MaintainedCluster) -> ChangeHistory:
     """Record what is wrong now, and drop proposals for what is not wrong any more."""
     async with cluster.opened() as context:
-        inputs = await opening.look(context, remember_identity(context.identity))
+        inputs = await looking.look(context, remember_identity(context.identity))
         found = [
             problem
             for problem in find_problems(inputs)

@@ -28,7 +28,7 @@ from etcdpilot.planning.repairs import (
 )
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
-from etcdpilot.workflows import opening, operations
+from etcdpilot.workflows import looking, operations
 from etcdpilot.workflows.execute import Change, CurrentFile, Goal, Origin
 from etcdpilot.workflows.machines import note_second_replacement
 
@@ -193,7 +193,7 @@ def remove_learner(change: AutomaticChange) -> Change:
         return edit_file.remove_member(file.text, change.member, **file.place)
 
     async def plan(context: ClusterContext) -> Plan:
-        inputs = await opening.look(context, remember_identity(context.identity))
+        inputs = await looking.look(context, remember_identity(context.identity))
         found = [each for each in find_problems(inputs) if each.key == change.key]
         if not found and not context.done:
             raise Postponed(f"{change.member} has started, or was removed.")
