@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, ClassVar
 
 import click
 
-from etcdpilot.applying.asking import ask_in_own_thread
 from etcdpilot.console import documents, plans
 from etcdpilot.console.advice import say
 from etcdpilot.console.invocation import Format, wants_details
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.workflows.asking import ask_in_own_thread
 
 if TYPE_CHECKING:
     from etcdpilot.model.events import Event

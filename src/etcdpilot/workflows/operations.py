@@ -33,9 +33,9 @@ async def plan(context: ClusterContext) -> Plan:
 async def prepare(context: ClusterContext, agreed: Plan) -> None:
     """Get what the steps need: the passphrase of the authorities, and the release of etcd.
     SpecError without them. No host is changed."""
-    from etcdpilot.applying.asking import ask_in_own_thread
     from etcdpilot.applying.signing import unlock
     from etcdpilot.applying.versions import fetch_programs
+    from etcdpilot.workflows.asking import ask_in_own_thread
 
     await ask_in_own_thread(lambda: unlock(agreed, context.wanted, context.state))
     await fetch_programs(agreed, context.wanted, context.hosts)
