@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.applying import replaying
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_count
 from etcdpilot.libs.snapshot.tables import read_progress
+from etcdpilot.workflows import replaying
 from tests.local.raw_etcd import Binaries, usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(120)]

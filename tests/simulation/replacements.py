@@ -20,7 +20,6 @@ import time_machine
 from cryptography.hazmat.primitives.kdf import scrypt
 
 import etcdpilot
-from etcdpilot.applying import replaying
 from etcdpilot.etcd import connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.model.survivors import LogEnd
@@ -29,7 +28,7 @@ from etcdpilot.observing import clock, consumers, handshake, listeners
 from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting
 from etcdpilot.rendering import running
-from etcdpilot.workflows import asking, backups
+from etcdpilot.workflows import asking, backups, replaying
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated
 from tests.simulation.world.network import Network

@@ -16,9 +16,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot import planning
-from etcdpilot.applying import survivors
 from etcdpilot.applying.engine import carry_out
-from etcdpilot.applying.survivors import SurvivorCollector
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.cli.backup.drill import record_success
 from etcdpilot.diagnosing.returned import returned_members
@@ -51,9 +49,10 @@ from etcdpilot.observing import comparing
 from etcdpilot.planning.restoring import restore_plan
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import note_restore, recovery_folder
-from etcdpilot.workflows import recovering
+from etcdpilot.workflows import recovering, survivors
 from etcdpilot.workflows.recovering import RestoreOptions, settle
 from etcdpilot.workflows.restore import QuorumRecovery, SnapshotRestore, continued
+from etcdpilot.workflows.survivors import SurvivorCollector
 from tests.doubles.scenario import Scenario
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.extent import examples

@@ -8,7 +8,6 @@ import signal
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from etcdpilot.applying.survivors import SurvivorCollector
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -39,6 +38,7 @@ from etcdpilot.state.store import LOCK
 from etcdpilot.workflows import cluster_file, looking, new_local_cluster, opening, operations
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.revisions import present_floor, recorded_floor
+from etcdpilot.workflows.survivors import SurvivorCollector
 
 CLUSTER_FILE = "cluster.yaml"
 

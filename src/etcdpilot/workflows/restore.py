@@ -19,7 +19,6 @@ from etcdpilot.workflows.recovering import RestoreOptions
 from etcdpilot.workflows.revisions import present_floor
 
 if TYPE_CHECKING:
-    from etcdpilot.applying.survivors import SurvivorCollector
     from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.plans import Plan
     from etcdpilot.model.restoring import Restore, RestoreSource
@@ -27,6 +26,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.execute import Dialog
     from etcdpilot.workflows.opening import ClusterContext, LockedContext
     from etcdpilot.workflows.selected import SelectedCluster
+    from etcdpilot.workflows.survivors import SurvivorCollector
 
 RECOVER_QUORUM = "recover quorum"
 

@@ -14,7 +14,6 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from etcdpilot.applying.replaying import as_snapshot
 from etcdpilot.backups.catalogue import manifest_path
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import save_to_store
@@ -33,6 +32,7 @@ from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.restoring import Terms, judge
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import recovery_folder
+from etcdpilot.workflows.replaying import as_snapshot
 
 TERMS = Terms(of_another=True)  # it comes from the member itself
 
