@@ -16,7 +16,7 @@ from etcdpilot.model.restore_steps import PrepareData
 if TYPE_CHECKING:
     from etcdpilot.model.cluster import ClusterSpec
     from etcdpilot.model.plans import Plan
-    from etcdpilot.model.restoring import Restore, RestoreSource
+    from etcdpilot.model.restoring import Restore
     from etcdpilot.workflows.opening import ClusterContext
 
 
@@ -88,12 +88,13 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
         lines.append("The data from before was kept on the hosts:")
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
     lines += (clean(shown(each)) for each in programs or (others,))
-    if restore is not None and (about_auth := auth_text(wanted, restore.source)):
+    if restore is not None and (about_auth := auth_text(wanted, restore)):
         lines.append(shown(about_auth))
     return "\n".join(lines)
 
 
-def auth_text(wanted: ClusterSpec, source: RestoreSource) -> Remedy:
+def auth_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
+    source = restore.source
     tokens = "Restart clients that log in with a password: calls with a token from before the restore can hang."
     lines: list[Advice] = [tokens] if source.auth_enabled else []
     if differences := source.differences_from(wanted.auth):
@@ -102,7 +103,7 @@ def auth_text(wanted: ClusterSpec, source: RestoreSource) -> Remedy:
             *(f"  {clean(each)}" for each in differences.sentences),
             differences.remedy,
         ]
-    elif source.auth_enabled and wanted.auth is not None:
+    elif source.auth_enabled and wanted.auth is not None and restore.verb == "restore":
         lines += [
             Remedy(
                 "The passwords are those of the backup. To set the present ones:", Command("apply")
