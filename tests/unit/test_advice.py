@@ -16,8 +16,11 @@ from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.maintenance import Trouble
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.status import Backups, MissingSchedule
+from etcdpilot.testing.local_cluster import with_advice_as_text
 
 MINE = Selection("my.yaml")
 REPLACE = Command("member replace {} --host HOST", "m1")
@@ -107,6 +110,14 @@ def test_the_remedy_of_an_error_is_a_string_for_programs():
     assert type(error.remedy) is str and str(error) == "What.\nRun `etcdpilot doctor`."
     error.remedy += " Soon."
     assert error.remedy == "Run `etcdpilot doctor`. Soon."
+
+
+def test_a_status_for_programs_has_its_advice_as_strings():
+    backups = Backups(None, None, None, (MissingSchedule("None.", Command("backup schedule")),))
+    finding = Finding("CLU-004", Severity.ERROR, "m1", "Down.", remedy="Do: " + REPLACE)
+    backups, finding = with_advice_as_text((backups, finding))
+    assert backups.missing_schedules[0].command == "etcdpilot backup schedule"
+    assert finding.remedy.startswith("Do: etcdpilot member replace m1")
 
 
 # Through the command line

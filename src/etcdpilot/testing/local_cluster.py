@@ -10,7 +10,7 @@ import signal
 import tempfile
 import time
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, fields, is_dataclass, replace
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.hosts.local import LocalHost
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.releases.etcdctl import EtcdctlConnection, environment_for, find_etcdctl
@@ -197,7 +198,8 @@ class LocalCluster:
 
         async def ask() -> Status:
             async with opening.open_cluster(self.wanted, self.directory) as context:
-                return await status_of_cluster(context)
+                found: Status = with_advice_as_text(await status_of_cluster(context))
+                return found
 
         return self._run(ask)
 
@@ -347,3 +349,15 @@ def path_of(etcd: str | None) -> str | None:
     from etcdpilot.releases.local_binaries import HERE
 
     return str(find_release(Version.parse(etcd.removeprefix("v")), HERE).directory)
+
+
+def with_advice_as_text(value: Any) -> Any:
+    """Programs get `remedy` and `command` as strings."""
+    if isinstance(value, Remedy | Command):
+        return str(value)
+    if type(value) is tuple:
+        return tuple(map(with_advice_as_text, value))
+    if not is_dataclass(value) or isinstance(value, type):
+        return value
+    parts = {each.name: with_advice_as_text(getattr(value, each.name)) for each in fields(value)}
+    return replace(value, **parts)
