@@ -339,7 +339,7 @@ def test_a_repeated_migration_still_says_what_kubeadm_needs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After an interruption, the cluster file may not contain the old members any more."""
-    monkeypatch.setattr("etcdpilot.cli.migrate.carry_out", lambda *_: None)
+    monkeypatch.setattr("etcdpilot.cli.migrate.change_cluster", lambda *_: None)
     file, state = tmp_path / "cluster.yaml", StateFolder(tmp_path / "state")
     file.write_text("name: prod\netcd: {version: 3.6.17}\nmembers: [{name: b, host: 10.0.0.2}]\n")
     pod = replace(SERVICE, unit="/etc/kubernetes/manifests/etcd.yaml")

@@ -14,6 +14,7 @@ import typing
 from pathlib import Path
 
 import click
+import grimp
 import pytest
 from click.testing import CliRunner
 
@@ -115,6 +116,14 @@ def test_every_file_in_cli_is_named_after_its_command():
     for path in (PACKAGE / "cli").rglob("*.py"):
         module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts)
         assert module.removesuffix(".__init__") in files, f"{path} has no command"
+
+
+def test_every_file_in_applying_is_reached_from_the_steps():
+    """What a command does outside a plan belongs in workflows/."""
+    graph = grimp.build_graph("etcdpilot", cache_dir=None)
+    entries = {"etcdpilot.applying.engine", "etcdpilot.applying.executor"}
+    reached = entries.union(*map(graph.find_upstream_modules, entries))
+    assert graph.find_children("etcdpilot.applying") - reached == set()
 
 
 def test_no_line_of_help_is_truncated():

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.changes import change_cluster as carry_out
+from etcdpilot.console.changes import change_cluster
 from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting import NoClusterFile, select_cluster
@@ -91,7 +91,7 @@ def migrate(
     chosen = selected(call.file, call.state, asked)
     leaves_kubeadm = migrating.leaves_kubeadm(chosen.wanted, chosen.state, to)
     change = migrating.migration(to, None if call.yes else wait_for_clients)
-    carry_out(call, chosen, change, confirm_steps(yes=call.yes))
+    change_cluster(call, chosen, change, confirm_steps(yes=call.yes))
     if leaves_kubeadm:
         say(KUBEADM, err=True)
 
