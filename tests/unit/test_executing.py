@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
+import click
 import pytest
 from click.testing import CliRunner
 
@@ -17,7 +18,7 @@ from etcdpilot.cli.main import main
 from etcdpilot.cli.up import UpOptions, require_same_settings, what_next
 from etcdpilot.clusterfile.edit import set_member
 from etcdpilot.clusterfile.write import LocalMember, local_file
-from etcdpilot.console.dialog import confirm
+from etcdpilot.console.dialog import Terminal, confirm
 from etcdpilot.model.errors import (
     Busy,
     EtcdpilotError,
@@ -27,7 +28,7 @@ from etcdpilot.model.errors import (
     SpecError,
     StalePlanError,
 )
-from etcdpilot.model.events import Event
+from etcdpilot.model.events import Event, Planned
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_steps import ProbePeer
 from etcdpilot.model.membership import Membership, MemberState
@@ -330,6 +331,17 @@ async def test_between_the_phases_of_a_ca_rotation_the_message_says_what_clients
     rotation = CaRotation(show=lambda progress, asks: questions.append(asks))
     await execute(file, file.parent / "state", rotation.stage(), Agreeing())
     assert questions == [True, False]
+
+
+def test_a_further_stage_is_not_announced_as_a_changed_plan(capsys):
+    terminal = Terminal(lambda site, plan: None)
+    with click.Context(main, obj={}):
+        terminal.show_event(Planned(1))
+        terminal.conclude(None)
+        terminal.show_event(Planned(1))
+        assert not capsys.readouterr().out
+        terminal.show_event(Planned(1))
+        assert "new plan" in capsys.readouterr().out
 
 
 def test_questions_are_not_written_to_standard_output(

@@ -67,6 +67,7 @@ class Terminal:
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """`cli.main` raises it when the command has done and printed everything else."""
         click.get_current_context().obj["unhealthy"] = unhealthy
+        self.progress = plans.ProgressPrinter()  # the plan of a further stage replaces no other
 
 
 async def wait_for_answer(question: Callable[[], None]) -> None:
