@@ -70,3 +70,11 @@ def test_after_a_recovery_without_most_hosts_the_advice_leads_to_new_ones(begin)
     assert user.type("recover quorum --lost etcd-0 --lost etcd-1").code == 0
     settle(user, hosts_return=False)
     assert len(user.world.leader.store.voters) == 3
+
+
+def test_a_removed_member_does_not_count_when_no_other_answers_any_more(begin):
+    user = begin()
+    assert user.type("member remove etcd-2", killed_at="remove etcd-2").code == KILLED
+    fault(user, "lose", 0)
+    fault(user, "reboot", 1)
+    assert user.type("recover quorum --lost etcd-0").code == 0, user.transcript[-1]

@@ -97,6 +97,12 @@ class StepContext:
         """Recorded at once: from now on no member starts without its data."""
         self._write_identity(replace(self.recorded, formed=True))
 
+    def remember_removed(self, member_id: str) -> None:
+        """Recorded at once: while no member answers, the recorded ones count for the quorum."""
+        if self.state.identity() is not None:  # an external cluster has none
+            staying = tuple(each for each in self.recorded.member_ids if each[1] != member_id)
+            self._write_identity(replace(self.recorded, member_ids=staying))
+
     def switch_to_restored_cluster(self, restore: Restore) -> None:
         """Switch to the identity of the restored cluster."""
         self._write_identity(

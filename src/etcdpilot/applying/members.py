@@ -170,6 +170,7 @@ async def remove(step: RemoveMember, context: StepContext) -> AsyncIterator[str]
         context,
     ):
         yield f"waiting until the cluster accepts the removal: {why}"
+    context.remember_removed(step.member_id)
 
 
 async def update(step: UpdateMember, context: StepContext) -> AsyncIterator[str]:
