@@ -2,7 +2,7 @@
 
 import shutil
 
-from tests.simulation.drawing import EDITS, FAULTS
+from tests.simulation.drawing import DAYS, EDITS, FAULTS
 from tests.simulation.site import AUTH, NAMES
 from tests.simulation.variants import RELEASES
 
@@ -71,6 +71,10 @@ def arguments_of(user, command, pick):
             return "--new-ca" if option % 2 else ""
         case "pki client":
             return f"web --out {site.home}/client-{user.world.number()}"
+        case "upkeep run" if option % 2:  # a host is replaced in the third run without it
+            for _ in range(2):
+                user.type("upkeep run --only repair")
+                fault(user, "wait", 0)
         case "state export":
             user.export = site.home / f"{user.world.number()}.state"
             return str(user.export)
@@ -181,7 +185,7 @@ def fault(user, name, pick):
             user.say("the database is full of old revisions")
             world.leader.data.store = world.leader.store.next(old_bytes=FULL, is_full=True)
         case "wait":
-            days = one_of((0.05, 1, 300, 400), pick)
+            days = one_of(DAYS, pick)
             user.say(f"{days} days pass")
             world.pass_time(days * DAY)
     world.settle()

@@ -26,6 +26,16 @@ FAULTS = {
     "fill": 1,
     "wait": 2,
 }
+DAYS = (0.05, 1, 300, 400)  # of `wait`; certificates last a year
+PICKS = 60
+# At how many moments long commands can be killed, roughly.
+MOMENTS = {
+    "pki rotate-ca": 120,
+    "migrate": 250,
+    "restore": 80,
+    "recover quorum": 80,
+    "member replace": 80,
+}
 DURING_COMMANDS = ("stop", "lose", "reboot", "return")
 
 
@@ -52,25 +62,51 @@ class Sequence:
 def draw(seed):
     chance = random.Random(seed)
     variant = draw_variant(chance)
-    weights = CHANGING | EDITS | dict.fromkeys(LOOKING, 0.5)
+    weights = CHANGING | EDITS | dict.fromkeys(LOOKING, 0.4)
     if variant.origin == "external":
         weights = {name: weights[name] for name in (*OF_EXTERNAL_CLUSTERS, "status", "doctor")}
+    elif variant.tls != "own":
+        weights |= {name: weights[name] / 6 for name in weights if name.startswith("pki")}
     actions = []
-    for _ in range(chance.randint(1, 5)):
-        while chance.random() < 0.35:
-            actions.append(Action(weighted(chance, FAULTS), chance.randrange(60)))
-        # Short commands have a few moments, a rotation has hundreds.
-        killed_at = int(2 ** chance.uniform(1, 7.5)) if chance.random() < 0.55 else 0
-        then = chance.choice(("", "", "repeat", "advice"))
-        meanwhile = (
-            (chance.choice(DURING_COMMANDS), chance.randint(1, 6))
-            if chance.random() < 0.2
-            else None
-        )
-        actions.append(
-            Action(weighted(chance, weights), chance.randrange(60), killed_at, then, meanwhile)
-        )
+    for _ in range(chance.randint(1, 4)):
+        name = weighted(chance, weights)
+        while chance.random() < 0.25:
+            actions.append(Action(weighted(chance, FAULTS), chance.randrange(PICKS)))
+        if chance.random() < 0.7:
+            actions += occasion(name, variant, chance)
+        actions.append(draw_command(name, chance))
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
+
+
+def occasion(command, variant, chance):
+    """Faults after which a command is needed. Without them, it would mostly be refused."""
+    member = chance.randrange(PICKS)
+    match command:
+        case "recover quorum":
+            majority = range(member, member + (variant.members + 1) // 2)
+            return [Action(chance.choice(("lose", "lose", "wipe")), each) for each in majority]
+        case "recover nospace":
+            return [Action("fill")]
+        case "defrag":
+            return [Action("grow")]
+        case "pki rescue":
+            return [Action("wait", DAYS.index(400))]
+        case "upkeep run":
+            return [Action(chance.choice(("wait", "fill", "grow", "lose")), member)]
+    return []
+
+
+def draw_command(name, chance):
+    most_moments = MOMENTS.get(name, 40)
+    return Action(
+        name,
+        pick=chance.randrange(PICKS),
+        killed_at=round(most_moments ** chance.uniform(0.2, 1)) if chance.random() < 0.55 else 0,
+        then=chance.choice(("", "", "repeat", "advice")),
+        meanwhile=(chance.choice(DURING_COMMANDS), chance.randint(1, 6))
+        if chance.random() < 0.2
+        else None,
+    )
 
 
 def weighted(chance, weights):

@@ -34,9 +34,8 @@ def has_expired_original_certificates(user, _):
 
 def is_blocked_by_an_edit(user, _):
     needs_repair = lost_hosts(user) or printed(user, r"The data of \S+ in \S+ is missing")
-    return needs_repair and printed(
-        user, r"✗ (Cannot (restart|remove) |.* would leave the cluster)"
-    )
+    is_refused = printed(user, r"✗ (Cannot (restart|remove) |.* would leave the cluster)")
+    return user.world.leader and needs_repair and is_refused
 
 
 # Only a person can answer these, and the output asks them.

@@ -14,6 +14,7 @@ from tests.simulation.world.world import Controller
 
 KILLED = -9
 CLUSTER = "prod"
+TYPING_SECONDS = 2.0
 
 
 @dataclass(frozen=True)
@@ -95,6 +96,7 @@ class Command(Controller):
     def run(self, words):
         world, before = self.stage.world, (sys.argv, sys.stdin)
         sys.argv, sys.stdin = ["etcdpilot", *words], Keyboard(self.screen)
+        world.pass_time(TYPING_SECONDS)
         world.controller, world.changed_at = self, world.seconds
         self.stage.set_wall_clock()
         try:

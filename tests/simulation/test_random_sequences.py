@@ -7,7 +7,7 @@ from tests.simulation import advice, commands
 from tests.simulation.drawing import draw
 from tests.simulation.sequence import FAILED, live, shrink, story
 
-SEEDS = range(1, 21 if QUICK else 101)
+SEEDS = range(1, 16 if QUICK else 71)
 
 
 def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(site):

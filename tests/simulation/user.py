@@ -10,6 +10,7 @@ from tests.simulation.terminal import KILLED
 from tests.simulation.variants import HOSTS
 from tests.simulation.world.host import NotSimulated
 from tests.simulation.world.time import Endless
+from tests.simulation.world.tls import parsed
 
 INTERNAL_ERROR = 70
 LOCK_SECONDS = 31.0
@@ -75,12 +76,18 @@ class User:
     def announce(self, name, words):
         """Tell the promises what the user agrees to with this command."""
         promises = self.world.promises
-        promises.may_stop = name in STOPPING
+        promises.may_stop = name in STOPPING or self.is_expired()
         promises.is_destroyed |= name == "destroy"
         if name == "recover quorum":
             promises.salvageable = (
                 0 if "--accept-data-loss" in words else self.writes_of_survivors(words)
             )
+
+    def is_expired(self):
+        """With expired certificates, the cluster is down for every new connection."""
+        leader = self.world.leader
+        served = parsed(leader.party().certificate) if leader else ()
+        return bool(served) and served[0].not_valid_after_utc.timestamp() < self.world.now
 
     def writes_of_survivors(self, words):
         writes = 0
