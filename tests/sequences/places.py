@@ -331,7 +331,6 @@ class HostsPlace(Place):
         etcd = yaml.safe_load(section[0])["etcd"]
         etcd["source"] = {"directory": str(folder)}
         self.site.write(described.replace(section[0], yaml.safe_dump({"etcd": etcd})))
-        self.site.run("env")  # for the certificate of the writer
         self.site.run("env")  # the load needs the certificates as files
 
     def build_without_tls(self, sequence: Sequence) -> None:
