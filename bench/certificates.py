@@ -27,7 +27,7 @@ SIGNING = ("gencert", "-ca=ca.pem", "-ca-key=ca-key.pem")
 MEMBERS = f"""
 import sys
 from datetime import UTC, datetime
-from etcdpilot.model.certificates import CLIENT_AUTHORITY, AuthoritySpec, CertificateSpec
+from etcdpilot.model.spec.certificates import CLIENT_AUTHORITY, AuthoritySpec, CertificateSpec
 from etcdpilot.pki.authority import issue, make_authority
 
 ca = make_authority(AuthoritySpec(CLIENT_AUTHORITY, "bench"), datetime.now(UTC))

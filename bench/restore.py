@@ -34,7 +34,7 @@ from bench.harness import (
 )
 from bench.local_cluster import etcdpilot_command
 from etcdpilot.hosts.processes import processes_of
-from etcdpilot.model.observation import Process
+from etcdpilot.model.state.observation import Process
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab import Lab
 from tests.hosts.site import ETCD, Site

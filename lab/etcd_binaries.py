@@ -30,7 +30,7 @@ from functools import partial
 from pathlib import Path
 
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases.modules import build
 from etcdpilot.releases.packages import unpack
 from lab.base import cache_folder

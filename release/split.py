@@ -26,13 +26,14 @@ FILES = (
     "etcdpilot/libs/values.py",
     "etcdpilot/model/__init__.py",
     "etcdpilot/model/advice.py",
-    "etcdpilot/model/answers.py",
+    "etcdpilot/model/etcd/__init__.py",
+    "etcdpilot/model/etcd/answers.py",
     "etcdpilot/model/errors.py",
-    "etcdpilot/model/learners.py",
+    "etcdpilot/model/etcd/learners.py",
     "etcdpilot/model/selection.py",
     "etcdpilot/model/sentences.py",
     "etcdpilot/model/unreachable.py",
-    "etcdpilot/model/versions.py",
+    "etcdpilot/model/etcd/versions.py",
 )
 NEEDS = ("grpcio", "protobuf")
 SUMMARY = (

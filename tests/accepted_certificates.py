@@ -11,8 +11,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.model.certificates import AuthoritySpec, CertificateSpec
-from etcdpilot.model.handshakes import HandshakeOutcome
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
+from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.authority import Authority, issue, load_authority, make_authority
 from etcdpilot.pki.reading import read_certificate

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases.local_binaries import LocalBinary, cached, in_wheel, on_path
 from tests.extent import LONG, QUICK
 

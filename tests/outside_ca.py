@@ -10,7 +10,7 @@ from typing import Any
 
 from cryptography import x509
 
-from etcdpilot.model.certificates import (
+from etcdpilot.model.spec.certificates import (
     AuthoritySpec,
     CertificateSpec,
     KeyUsage,

@@ -13,9 +13,9 @@ import click
 from docs.generate.texts import EXIT_CODES, TROUBLESHOOTING, VARIABLES
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.schema_document import json_schema
-from etcdpilot.model.codes import FINDINGS, PROMISES, Explanation
-from etcdpilot.model.diagnosis_codes import DIAGNOSES
-from etcdpilot.model.lint_codes import LINT_FINDINGS
+from etcdpilot.model.codes.codes import FINDINGS, PROMISES, Explanation
+from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
+from etcdpilot.model.codes.lint_codes import LINT_FINDINGS
 from etcdpilot.observing.causes import CAUSES
 
 Schema = dict[str, Any]

@@ -21,8 +21,8 @@ from urllib.parse import urlsplit
 
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import Client
-from etcdpilot.model.answers import MemberList, MemberStatus
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.answers import MemberList, MemberStatus
 from lab import load
 
 EVERY, PATIENCE = 0.5, 0.5  # seconds between records, and for an answer

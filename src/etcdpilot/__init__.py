@@ -34,9 +34,9 @@ _PLACES = {
     "Held": "etcd.claims",
     "Mirror": "etcd.copies",
     "KeyValue": "libs.key_value",
-    "EventType": "model.answers",
-    "WatchEvent": "model.answers",
-    "WatchProgress": "model.answers",
+    "EventType": "model.etcd.answers",
+    "WatchEvent": "model.etcd.answers",
+    "WatchProgress": "model.etcd.answers",
 }
 
 TYPE_CHECKING = False
@@ -63,9 +63,9 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.txn import SortBy as SortBy
     from etcdpilot.etcd.txn import Txn as Txn
     from etcdpilot.libs.key_value import KeyValue as KeyValue
-    from etcdpilot.model.answers import EventType as EventType
-    from etcdpilot.model.answers import WatchEvent as WatchEvent
-    from etcdpilot.model.answers import WatchProgress as WatchProgress
+    from etcdpilot.model.etcd.answers import EventType as EventType
+    from etcdpilot.model.etcd.answers import WatchEvent as WatchEvent
+    from etcdpilot.model.etcd.answers import WatchProgress as WatchProgress
 
 __all__ = [*_PLACES, "__version__"]
 

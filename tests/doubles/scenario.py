@@ -23,10 +23,10 @@ import asyncio
 from dataclasses import replace
 
 from etcdpilot.applying.engine import carry_out
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.events import Done, Failed, PlanBecameStale
-from etcdpilot.model.plans import Plan
+from etcdpilot.model.plans.events import Done, Failed, PlanBecameStale
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.cluster import ClusterSpec
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_trust import SimulatedTlsCluster
 
@@ -172,8 +172,8 @@ def certificate_plan(
     verb: str, cluster: SimulatedTlsCluster, *, new_authority: bool = False
 ) -> Plan:
     """What `pki rotate-ca`, `pki renew` and `pki rescue` plan."""
-    from etcdpilot.planning.rescue import rescue_plan
-    from etcdpilot.planning.rotation import renewal_plan, rotation_plan
+    from etcdpilot.planning.commands.rescue import rescue_plan
+    from etcdpilot.planning.commands.rotation import renewal_plan, rotation_plan
 
     match verb:
         case "rotate":

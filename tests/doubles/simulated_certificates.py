@@ -8,9 +8,9 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import assert_never
 
-from etcdpilot.model.certificates import CertificateFacts, CertificateSpec, DistinguishedName
-from etcdpilot.model.recorded_state import AuthorityKept, RecordedState
-from etcdpilot.model.rotation import Rotation, RotationPhase
+from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec, DistinguishedName
+from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
+from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from tests.doubles.clock import EPOCH
 
 

@@ -10,22 +10,30 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
 from etcdpilot.libs.identifiers import as_hex, member_id
-from etcdpilot.model.adoption_steps import MoveIntoService
-from etcdpilot.model.answers import MemberEntry
-from etcdpilot.model.certificate_steps import (
+from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.files import (
+    AuthorityBundle,
+    FileObservation,
+    FileSpec,
+    LeafCertificate,
+    Text,
+)
+from etcdpilot.model.state.restoring import Former, Restore
+from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.certificate_steps import (
     AdvanceCaRotation,
     CreateAuthorities,
     IssueOperatorCertificate,
 )
-from etcdpilot.model.consumer_steps import (
+from etcdpilot.model.steps.consumer_steps import (
     PauseFailover,
     RenewClients,
     ResumeFailover,
     UpdateConsumer,
 )
-from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.files import AuthorityBundle, FileObservation, FileSpec, LeafCertificate, Text
-from etcdpilot.model.member_steps import (
+from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
     ProbePeer,
@@ -34,21 +42,25 @@ from etcdpilot.model.member_steps import (
     StartLearner,
     UpdateMember,
 )
-from etcdpilot.model.release_steps import (
+from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckStoredMembership,
     EnableDowngrade,
     SaveRaftSnapshots,
 )
-from etcdpilot.model.restore_steps import (
+from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
     PrepareData,
     ProveRestored,
     SwitchToRestoredCluster,
 )
-from etcdpilot.model.restoring import Former, Restore
-from etcdpilot.model.space_steps import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
-from etcdpilot.model.steps import (
+from etcdpilot.model.steps.space_steps import (
+    CompactHistory,
+    DefragmentMember,
+    DisarmNoSpace,
+    ProveWrite,
+)
+from etcdpilot.model.steps.steps import (
     DisableService,
     EnableServices,
     FreeHosts,
@@ -64,8 +76,7 @@ from etcdpilot.model.steps import (
     StopMembers,
     WriteFiles,
 )
-from etcdpilot.model.timer_steps import StartTimers, StopTimers
-from etcdpilot.model.versions import Version
+from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule
 from tests.doubles.simulated_certificates import (

@@ -7,12 +7,13 @@ from dataclasses import dataclass, field, replace
 
 from etcdpilot.drivers.host_facts import marker
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.certificates import CertificateFacts
-from etcdpilot.model.cluster import MemberSpec
-from etcdpilot.model.files import FileObservation
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.observation import (
+from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,
     Machine,
@@ -20,7 +21,6 @@ from etcdpilot.model.observation import (
     Process,
     ServiceObservation,
 )
-from etcdpilot.model.versions import Version
 from etcdpilot.rendering.unit import unit_path
 
 MACHINE = Machine("amd64", "Linux", 252, 4, 8 * 2**30, 0.0, False, (), 50 * 2**30)

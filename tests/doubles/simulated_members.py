@@ -10,16 +10,16 @@ from collections import defaultdict
 from dataclasses import dataclass, field, replace
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from etcdpilot.model.answers import Alarm, Header, MemberEntry, MemberStatus
-from etcdpilot.model.cluster import ClusterSpec, Roster
+from etcdpilot.model.etcd.answers import Alarm, Header, MemberEntry, MemberStatus
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.observation import EtcdObservation, Observation
-from etcdpilot.model.plans import Plan, PlanningInput
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.users import AuthObservation
-from etcdpilot.model.versions import Version
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.spec.cluster import ClusterSpec, Roster
+from etcdpilot.model.spec.users import AuthObservation
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members import SILENT, membership
 from etcdpilot.platforms.member_files import all_files
 from etcdpilot.workflows.looking import listed_member_ids

@@ -10,9 +10,9 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
-from etcdpilot.model.answers import MemberEntry
-from etcdpilot.model.certificates import CertificateFacts
-from etcdpilot.model.steps import Step
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.steps.steps import Step
 from etcdpilot.rendering.certificate_files import client_authority, peer_authority
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_members import Harmed

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from etcdpilot.model.user_steps import (
+from etcdpilot.model.spec.users import AuthObservation, RoleSpec
+from etcdpilot.model.steps.user_steps import (
     DisableAuthentication,
     EnableAuthentication,
     RemoveRole,
@@ -13,7 +14,6 @@ from etcdpilot.model.user_steps import (
     SaveUser,
     UserStep,
 )
-from etcdpilot.model.users import AuthObservation, RoleSpec
 
 
 def users_after(step: UserStep, before: AuthObservation) -> AuthObservation:

@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.locks import Progress
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.steps import Step
+from etcdpilot.model.state.locks import Progress
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.steps import Step
 from tests.doubles.clock import ManualClock
 
 

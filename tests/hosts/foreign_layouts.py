@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from etcdpilot.model.certificates import (
+from etcdpilot.model.spec.certificates import (
     AuthoritySpec,
     CertificateSpec,
     KeyKind,

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from etcdpilot.hosts.interface import HostQuery
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.ssh import SshHost
-from etcdpilot.model.files import FileToWrite
+from etcdpilot.model.spec.files import FileToWrite
 from lab import Lab
 
 UNIT = """[Service]

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.model.handshakes import HandshakeOutcome
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.state.directory import StateFolder
 from lab import Lab
 from lab.crash_injection import last_begun, later

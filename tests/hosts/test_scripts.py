@@ -14,8 +14,8 @@ import pytest
 from etcdpilot.hosts import write
 from etcdpilot.hosts.interface import Binaries
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.files import FileToWrite
-from etcdpilot.model.observation import DataObservation
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.observation import DataObservation
 from lab import Lab
 from lab.probes import async_until
 from tests.hosts.over_ssh import UNIT, over_ssh, question, unit_file

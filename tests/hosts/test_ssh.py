@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.hosts.login import CONNECTION_OPTIONS
-from etcdpilot.model.cluster import HostKeys
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.files import FileToWrite
+from etcdpilot.model.spec.cluster import HostKeys
+from etcdpilot.model.spec.files import FileToWrite
 from lab import Lab
 from lab.probes import async_until
 from tests.hosts.over_ssh import over_ssh, question, unit_file

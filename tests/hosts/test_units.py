@@ -15,11 +15,11 @@ from etcdpilot.hosts.interface import Binaries, HostQuery
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from etcdpilot.model.certificates import CLIENT_AUTHORITY, PEER_AUTHORITY, AuthoritySpec
-from etcdpilot.model.cluster import ClusterSpec, ServiceStyle
-from etcdpilot.model.files import AuthorityBundle, FileToWrite, LeafCertificate, LeafKey, Text
-from etcdpilot.model.observation import Marker
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.certificates import CLIENT_AUTHORITY, PEER_AUTHORITY, AuthoritySpec
+from etcdpilot.model.spec.cluster import ClusterSpec, ServiceStyle
+from etcdpilot.model.spec.files import AuthorityBundle, FileToWrite, LeafCertificate, LeafKey, Text
+from etcdpilot.model.state.observation import Marker
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.certificate_files import certificate_files

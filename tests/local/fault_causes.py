@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import NotYet, OutOfSpace
-from etcdpilot.model.answers import Alarm, AlarmType
+from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from tests.local.raw_etcd import Pki, RawCluster, RawMember, found_binaries
 
 MIB = 2**20

@@ -16,10 +16,10 @@ from typing import Any
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
-from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.versions import Version
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.workflows.diagnose import diagnose_external_cluster
 from tests.local import fault_causes as by
 from tests.local.fault_causes import MIB, PASSWORD, Break

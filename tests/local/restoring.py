@@ -14,7 +14,7 @@ from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.sync_client import shared_loop
 from etcdpilot.etcd.txn import Put
 from etcdpilot.hosts.data import look_at_data
-from etcdpilot.model.answers import Access
+from etcdpilot.model.etcd.answers import Access
 from etcdpilot.observing.comparing import Comparison, compared
 from etcdpilot.workflows import cluster_file, opening
 from tests.extent import LONG

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.model.handshakes import HandshakeOutcome
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.pki.reading import read_certificate
 from etcdpilot.state.directory import StateFolder
 from lab.probes import until

@@ -12,8 +12,8 @@ import pytest
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.measuring import MEASURE, measured
-from etcdpilot.model.answers import Access
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.etcd.answers import Access
 from etcdpilot.workflows import performance
 from etcdpilot.workflows.performance import PREFIX, measure_performance
 from tests.local.raw_etcd import RawCluster, usual_binaries

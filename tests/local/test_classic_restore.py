@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import Etcd, all_versions, every_line
 from tests.extent import LONG
 from tests.local.restoring import Restoring, in_the_long_form

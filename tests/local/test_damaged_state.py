@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.files.writing import write_private
-from etcdpilot.model.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.observing.recorded_state import authority, credentials, remember
 from etcdpilot.pki.authority import issue, load_authority, make_authority
 from etcdpilot.pki.keys import key_pem

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.etcd.client import Client
-from etcdpilot.model.answers import WatchEvent
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.answers import WatchEvent
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.etcd_versions import Etcd, usual_line
 from tests.extent import LONG

@@ -11,11 +11,11 @@ import pytest
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.model.cluster import Roster, RosterEntry
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.versions import Version
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.cluster import Roster, RosterEntry
+from etcdpilot.model.state.membership import Membership
 from etcdpilot.observing.evidence import look_at_members
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal

@@ -19,7 +19,7 @@ import pytest_asyncio
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
-from etcdpilot.model.answers import Access
+from etcdpilot.model.etcd.answers import Access
 from etcdpilot.observing.external import find_cluster
 from etcdpilot.workflows.key_lock import KEY
 from lab.crash_injection import WITH_CRASH

@@ -14,8 +14,8 @@ import pytest
 from etcdpilot.applying.services import start_all
 from etcdpilot.applying.waits import explains, waiting_for
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.clock import SystemClock
 from tests.local.raw_etcd import free_ports
 from tests.unit.clusters import cluster

@@ -13,8 +13,8 @@ import pytest
 
 from etcdpilot.clusterfile.local_cluster import free_ports
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.releases import is_suitable
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.releases import is_suitable
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases import automatic
 from tests.etcd_versions import every_line
 from tests.local.commands import Folder

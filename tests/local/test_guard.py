@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from etcdpilot.model.observation import Marker
+from etcdpilot.model.state.observation import Marker
 from etcdpilot.rendering.env_file import env_file
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.marker import marker_text

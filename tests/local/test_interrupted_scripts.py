@@ -15,7 +15,7 @@ from etcdpilot.hosts.install import FINISH, RECEIVE
 from etcdpilot.hosts.lock import NO_CHECK
 from etcdpilot.hosts.restoring import PREPARE
 from etcdpilot.hosts.write import MOVE_ASIDE, WRITE
-from etcdpilot.model.files import FileToWrite
+from etcdpilot.model.spec.files import FileToWrite
 from tests.local.another_user import as_root
 
 OURS, THEIRS = "# Written by etcdpilot\n", "[Service]\nExecStart=/usr/bin/etcd\n"

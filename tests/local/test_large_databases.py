@@ -13,7 +13,7 @@ import pytest
 from etcdpilot.backups.checking import snapshot_named
 from etcdpilot.backups.comparing import sampled_keys
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.model.comparison import LARGEST_TO_HASH
+from etcdpilot.model.etcd.comparison import LARGEST_TO_HASH
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.etcd_versions import usual_lines
 from tests.local.commands import Folder

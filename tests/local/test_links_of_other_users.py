@@ -19,10 +19,10 @@ from etcdpilot.hosts.moving import MOVE_DATA
 from etcdpilot.hosts.restoring import PLACE, PREPARE
 from etcdpilot.hosts.snapshots import ABSENT, FETCH
 from etcdpilot.hosts.write import GO_TO, MAKE_DATA_DIRECTORY, WRITE, arguments, stream
-from etcdpilot.model.consumers import ConsumerSpec, Program
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.files import FileToWrite
-from etcdpilot.model.logins import HostKeys, Ssh
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.rendering.schedule import SCRIPT
 from tests.local.another_user import NOBODY, as_root, give_to_nobody
 

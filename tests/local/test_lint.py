@@ -13,7 +13,7 @@ import pytest
 
 from etcdpilot.features.lint.checking import check, correct
 from etcdpilot.features.lint.texts import Document
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import Etcd, usual_lines
 from tests.local.raw_etcd import free_ports
 

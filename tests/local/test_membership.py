@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.model.events import PlanBecameStale
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.steps import RestartMember
-from etcdpilot.planning import proof
+from etcdpilot.model.plans.events import PlanBecameStale
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.steps.steps import RestartMember
+from etcdpilot.planning.checks import proof
 from etcdpilot.workflows import cluster_file, looking, opening, operations
 from tests.etcd_versions import Etcd, all_versions
 from tests.extent import LONG

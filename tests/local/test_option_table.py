@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.model.etcd_option_table import OPTIONS, Option, OptionKind, is_since
-from etcdpilot.model.etcd_options import (
+from etcdpilot.model.etcd.etcd_option_table import OPTIONS, Option, OptionKind, is_since
+from etcdpilot.model.etcd.etcd_options import (
     available,
     check_value,
     env_name,
@@ -20,7 +20,7 @@ from etcdpilot.model.etcd_options import (
     options_for,
     translated,
 )
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import Etcd, all_versions, every_line, usual_lines
 from tests.local.raw_etcd import free_ports
 

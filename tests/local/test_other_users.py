@@ -18,13 +18,13 @@ from etcdpilot.files import permissions
 from etcdpilot.files.permissions import find_weakness, is_private_group
 from etcdpilot.files.reading import read_text
 from etcdpilot.hosts.consumer_host import ThisMachine
-from etcdpilot.model.cluster import Directory
-from etcdpilot.model.consumers import ConsumerSpec, Program
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.logins import HostKeys, Ssh
-from etcdpilot.model.users import Login, UserSpec
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.cluster import Directory
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
+from etcdpilot.model.spec.logins import HostKeys, Ssh
+from etcdpilot.model.spec.users import Login, UserSpec
 from etcdpilot.observing.consumer_files import look_at_consumer
 from etcdpilot.releases import local_binaries
 from etcdpilot.releases.binaries import checked_directory

@@ -22,7 +22,7 @@ from etcdpilot.hosts.processes import processes_of
 from etcdpilot.hosts.programs import REQUIRE
 from etcdpilot.hosts.restoring import PREPARE
 from etcdpilot.hosts.v2_store import CHECK_AS_ROOT
-from etcdpilot.model.observation import Process
+from etcdpilot.model.state.observation import Process
 from tests.local.another_user import NOBODY, as_root, give_to_nobody
 from tests.unit.clusters import cluster, member
 

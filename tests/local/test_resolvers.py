@@ -18,9 +18,9 @@ import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
-from etcdpilot.model.names import NamesObservation
+from etcdpilot.model.reports.names import NamesObservation
 from etcdpilot.observing import names
-from etcdpilot.planning.names import name_findings
+from etcdpilot.planning.checks.names import name_findings
 from tests.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local

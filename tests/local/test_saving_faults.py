@@ -25,7 +25,7 @@ from etcdpilot.backups.saving import save_to_file, save_to_store
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.progress import Listener, Progress, listener
+from etcdpilot.model.reports.progress import Listener, Progress, listener
 from etcdpilot.observing.clock import SystemClock
 from tests.extent import LONG
 from tests.local.raw_etcd import usual_binaries

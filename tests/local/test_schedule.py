@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.libs.snapshot.verify import verify
-from etcdpilot.model.backups import BackupSpec, OnMembers
 from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.spec.backups import BackupSpec, OnMembers
 from etcdpilot.rendering.schedule import (
     SCRIPT,
     Job,

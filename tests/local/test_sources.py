@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.model.cluster import Archive, Directory
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.cluster import Archive, Directory
 from etcdpilot.releases.binaries import provide
 from tests.etcd_versions import every_line
 from tests.releases import ARCHITECTURE, Release

@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from etcdpilot.libs.pem import read_blocks
-from etcdpilot.model.certificates import AuthoritySpec, KeyKind
-from etcdpilot.model.consumers import SYSTEM_BUNDLES
+from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind
+from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.state.directory import StateFolder
 from tests.local.changing import Cluster

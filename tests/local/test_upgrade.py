@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.model.releases import RECOMMENDED
+from etcdpilot.model.etcd.releases import RECOMMENDED
 from tests.etcd_versions import all_versions
 from tests.extent import LONG
 from tests.local.changing import KILLED, Cluster, had_quorum

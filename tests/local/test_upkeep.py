@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.applying.certificates import authority_spec, write_operator
-from etcdpilot.model.answers import Alarm, AlarmType
+from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import KeptPair, StateFolder

@@ -153,8 +153,9 @@ def python_names():
 
 
 def names_in_json():
-    from etcdpilot.model import codec
     from etcdpilot.model.events import Event
+
+    from etcdpilot.model import codec
     from etcdpilot.model.steps import Step
 
     former = getattr(codec, "FORMER_NAMES", {})
@@ -175,8 +176,9 @@ def names():
 
 def first_member(path, adapted=lambda spec: spec):
     """The texts of its files, and what its certificates are made from."""
-    from etcdpilot.model.codec import encode
     from etcdpilot.model.observation import Marker
+
+    from etcdpilot.model.codec import encode
     from etcdpilot.rendering.options import InitialCluster
 
     package = "clusterfile" if importlib.util.find_spec("etcdpilot.clusterfile") else "spec"

@@ -22,8 +22,8 @@ from cryptography.hazmat.primitives.kdf import scrypt
 import etcdpilot
 from etcdpilot.etcd import connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
-from etcdpilot.model.survivors import LogEnd
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.reports.survivors import LogEnd
 from etcdpilot.observing import clock, consumers, handshake, listeners
 from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting

@@ -7,10 +7,10 @@ from typing import NamedTuple
 import pytest
 
 from etcdpilot.applying import restoring, services
-from etcdpilot.model import survivors
 from etcdpilot.model.advice import rendered
+from etcdpilot.model.reports import survivors
 from etcdpilot.model.selection import Selection
-from etcdpilot.planning import general_checks
+from etcdpilot.planning.checks import general_checks
 from etcdpilot.state import paused
 from etcdpilot.workflows import status
 from tests.simulation.drawing import Action, Sequence

@@ -7,7 +7,10 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Literal
 
-from etcdpilot.model.cluster import (
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.spec.cluster import (
     Archive,
     CertificateFiles,
     ClusterSpec,
@@ -24,13 +27,10 @@ from etcdpilot.model.cluster import (
     Tls,
     TlsMode,
 )
-from etcdpilot.model.issuers import own_issuer
-from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.observation import EtcdObservation, HostObservation, Marker, Observation
-from etcdpilot.model.plans import PlanningInput
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.issuers import own_issuer
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Marker, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.member_files import all_files
 from etcdpilot.rendering.options import InitialCluster
 

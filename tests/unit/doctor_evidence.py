@@ -8,8 +8,11 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
-from etcdpilot.model.answers import HashOfKeys, Header, MemberEntry, MemberStatus
-from etcdpilot.model.evidence import (
+from etcdpilot.model.etcd.answers import HashOfKeys, Header, MemberEntry, MemberStatus
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     DesiredState,
     Histogram,
@@ -17,18 +20,15 @@ from etcdpilot.model.evidence import (
     MemberEvidence,
     MemberMetrics,
 )
-from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.observation import (
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,
     Machine,
     Process,
     ServiceObservation,
 )
-from etcdpilot.model.plans import Plan
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.model.versions import Version
 
 NOW = datetime(2026, 12, 17, 12, tzinfo=UTC)
 HOUR, DAY = 3600.0, 86400.0

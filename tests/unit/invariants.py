@@ -1,4 +1,4 @@
-"""Checks of the promises in `model/codes.py`, before each step on the simulated cluster.
+"""Checks of the promises in `model/codes/codes.py`, before each step on the simulated cluster.
 
 The name of a function contains the number of its promise. It returns how the step would break the
 promise, or an empty string. It reads the state of the simulated cluster and not that of the plan,
@@ -11,18 +11,18 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 
-from etcdpilot.model.etcd_options import available
-from etcdpilot.model.files import Text
+from etcdpilot.model.etcd.etcd_options import available
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.member_steps import (
+from etcdpilot.model.spec.files import Text
+from etcdpilot.model.steps.member_steps import (
     AddLearner,
     PromoteLearner,
     RemoveMember,
     StartLearner,
     UpdateMember,
 )
-from etcdpilot.model.steps import RestartMember, StartMembers, Step, WriteFiles
-from etcdpilot.model.versions import Version
+from etcdpilot.model.steps.steps import RestartMember, StartMembers, Step, WriteFiles
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import environment_of
 

@@ -20,24 +20,25 @@ from etcdpilot.clusterfile.write import HostArgument
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.survey import found_etcds
-from etcdpilot.model.adoption_steps import MoveIntoService
-from etcdpilot.model.certificate_steps import AdvanceCaRotation
-from etcdpilot.model.certificates import AuthoritySpec, CertificateSpec
-from etcdpilot.model.cluster import Adopted, ClusterSpec
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.issuers import installed_issuer
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.member_steps import MoveLeader
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.observation import (
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
+from etcdpilot.model.spec.cluster import Adopted, ClusterSpec
+from etcdpilot.model.spec.issuers import installed_issuer
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.observation import (
     EtcdObservation,
     HostObservation,
     InstalledEtcd,
     Observation,
     Process,
 )
-from etcdpilot.model.plans import Plan, PlanningInput
-from etcdpilot.model.steps import (
+from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
+from etcdpilot.model.steps.member_steps import MoveLeader
+from etcdpilot.model.steps.steps import (
     EnableServices,
     InstallBinaries,
     RestartMember,
@@ -45,13 +46,12 @@ from etcdpilot.model.steps import (
     StopMembers,
     WriteFiles,
 )
-from etcdpilot.model.versions import Version
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.planning import plan, restart_plan, stop_plan
-from etcdpilot.planning.adopted import comparable
-from etcdpilot.planning.destroying import destroy_plan
-from etcdpilot.planning.rescue import rescue_plan
-from etcdpilot.planning.rotation import renewal_plan, rotation_plan
+from etcdpilot.planning.checks.adopted import comparable
+from etcdpilot.planning.commands.rescue import rescue_plan
+from etcdpilot.planning.commands.rotation import renewal_plan, rotation_plan
+from etcdpilot.planning.converge.destroying import destroy_plan
 from etcdpilot.rendering.options import initial_cluster, member_options
 from etcdpilot.rendering.running import options_that_differ, running_options
 from etcdpilot.state.directory import KeptPair, StateFolder

@@ -17,9 +17,9 @@ from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.maintenance import Trouble
+from etcdpilot.model.reports.maintenance import Trouble
+from etcdpilot.model.reports.status import Backups, MissingSchedule
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.status import Backups, MissingSchedule
 from etcdpilot.testing.local_cluster import with_advice_as_text
 
 MINE = Selection("my.yaml")

@@ -20,7 +20,7 @@ from click.testing import CliRunner
 
 import etcdpilot
 from etcdpilot.cli.main import VERBS
-from etcdpilot.model.steps import Step
+from etcdpilot.model.steps.steps import Step
 from tests.extent import LONG
 
 ROOT = Path(__file__).parents[2]

@@ -26,18 +26,18 @@ from etcdpilot.console.backups import fitting
 from etcdpilot.console.status import backups_text
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.libs.snapshot.values import Expected, RetentionPolicy
-from etcdpilot.model.backups import BackupSpec, LastBackup, OnMembers
 from etcdpilot.model.errors import Busy, HostFailed, SpecError
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.observation import EtcdObservation, Observation
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.steps import FreeHosts, WriteFiles
-from etcdpilot.model.timer_steps import StartTimers
-from etcdpilot.model.user_steps import EnableAuthentication
-from etcdpilot.model.users import AuthSpec
+from etcdpilot.model.spec.backups import BackupSpec, LastBackup, OnMembers
+from etcdpilot.model.spec.users import AuthSpec
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.steps import FreeHosts, WriteFiles
+from etcdpilot.model.steps.timer_steps import StartTimers
+from etcdpilot.model.steps.user_steps import EnableAuthentication
 from etcdpilot.observing.recorded_state import newest_backup
-from etcdpilot.planning.schedule import schedule_plan
+from etcdpilot.planning.converge.schedule import schedule_plan
 from etcdpilot.rendering.schedule import enabled_timer, on_members
 from etcdpilot.state import schedules
 from etcdpilot.state.directory import StateFolder

@@ -26,8 +26,8 @@ from etcdpilot.features.cfssl.issuing import (
 )
 from etcdpilot.features.cfssl.looking import certificate_info, signer_info
 from etcdpilot.features.cfssl.output import Output
-from etcdpilot.model.certificates import KeyUsage
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import KeyUsage
 from etcdpilot.pki.keys import key_pem, load_key
 from etcdpilot.pki.reading import (
     chain,

@@ -21,19 +21,19 @@ from etcdpilot import planning
 from etcdpilot.applying.data import move
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.answers import Alarm, AlarmType, MemberEntry
-from etcdpilot.model.cluster import TlsMode
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
-from etcdpilot.model.events import Waiting
-from etcdpilot.model.files import FileObservation
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.last_run import LastRun
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.membership import MemberState
-from etcdpilot.model.observation import DataObservation
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.steps import MoveData, Step, WriteFiles
-from etcdpilot.model.versions import Version
+from etcdpilot.model.plans.events import Waiting
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.cluster import TlsMode
+from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import DataObservation
+from etcdpilot.model.steps.steps import MoveData, Step, WriteFiles
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.rendering.options import InitialCluster
 from tests.doubles.simulated_cluster import SimulatedCluster
@@ -329,22 +329,22 @@ def add_voter(cluster: SimulatedCluster, urls: tuple[str, ...], step: Step) -> N
     cluster.require(cluster.has_quorum(), step)
 
 
-NO_PROOF = ("etcdpilot.planning.proof.broken_promise", lambda each: None)
+NO_PROOF = ("etcdpilot.planning.checks.proof.broken_promise", lambda each: None)
 MUTANTS: dict[str, list[tuple[str, object]]] = {
     "no proof, and the dead do not leave first": [
         NO_PROOF,
-        ("etcdpilot.planning.members.leaving", lambda inputs: ([], unwanted(inputs))),
+        ("etcdpilot.planning.converge.members.leaving", lambda inputs: ([], unwanted(inputs))),
     ],
     "no proof, and all leave first": [
         NO_PROOF,
-        ("etcdpilot.planning.members.leaving", lambda inputs: (unwanted(inputs), [])),
+        ("etcdpilot.planning.converge.members.leaving", lambda inputs: (unwanted(inputs), [])),
     ],
     "data is not looked at": [("etcdpilot.planning.data_refusals", lambda *_, **__: ())],
     "members of nobody are ours": [
-        ("etcdpilot.planning.membership.unknown_member_refusals", lambda inputs: ())
+        ("etcdpilot.planning.converge.membership.unknown_member_refusals", lambda inputs: ())
     ],
     "no leader hands over": [
-        ("etcdpilot.planning.members.successor", lambda *_: None),
+        ("etcdpilot.planning.converge.members.successor", lambda *_: None),
     ],
     "gates are open at once, and nobody looks again": [
         ("tests.doubles.simulated_cluster.SimulatedCluster.require_answers", lambda *_: None),

@@ -14,11 +14,11 @@ from etcdpilot.cli.check.perf import as_text as speed_text
 from etcdpilot.diagnosing.machines import host_findings
 from etcdpilot.hosts.measuring import MEASURE, arguments, measured
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.hardware import Load
-from etcdpilot.model.host_checks import HostCheck, HostReport, Link, percentile
-from etcdpilot.model.observation import Machine
-from etcdpilot.model.performance import Performance, Times
-from etcdpilot.model.plans import Refusal
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.reports.hardware import Load
+from etcdpilot.model.reports.host_checks import HostCheck, HostReport, Link, percentile
+from etcdpilot.model.reports.performance import Performance, Times
+from etcdpilot.model.state.observation import Machine
 from etcdpilot.workflows.performance import RAMP_SECONDS, wanted_by
 
 GB = 2**30

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.model.cluster import Archive, Directory
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.releases import (
+from etcdpilot.model.etcd.releases import (
     NEWEST,
     RECOMMENDED,
     choices,
     is_suitable,
     warnings_when_building,
 )
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import Archive, Directory
 from etcdpilot.releases import archives, automatic, local_binaries, packages
 from etcdpilot.releases.binaries import provide_now
 from etcdpilot.releases.cache import place_of

@@ -15,7 +15,8 @@ import yaml
 from etcdpilot.clusterfile import yamltree
 from etcdpilot.clusterfile.build import build, warnings_of
 from etcdpilot.clusterfile.load import Loaded, load, load_file, resolve
-from etcdpilot.model.cluster import (
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import (
     Archive,
     Automatic,
     Directory,
@@ -28,7 +29,6 @@ from etcdpilot.model.cluster import (
     ServiceStyle,
     TlsMode,
 )
-from etcdpilot.model.errors import SpecError
 
 HEAD = "name: prod\netcd: {version: 3.5.30, source: {directory: /opt/etcd}}\n"
 THREE = """\

@@ -23,8 +23,8 @@ from etcdpilot.clusterfile.edit import (
 from etcdpilot.clusterfile.load import load
 from etcdpilot.files.reading import read_text
 from etcdpilot.libs.yaml_text import Setting
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup_schedule import end_schedule
 from etcdpilot.workflows.execute import CurrentFile

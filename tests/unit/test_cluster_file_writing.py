@@ -16,7 +16,8 @@ from etcdpilot.clusterfile.schema_document import json_schema
 from etcdpilot.clusterfile.write import LocalMember, init_file, local_file
 from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.cluster import (
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import (
     Automatic,
     Directory,
     HostKeys,
@@ -25,7 +26,6 @@ from etcdpilot.model.cluster import (
     ServiceStyle,
     TlsMode,
 )
-from etcdpilot.model.errors import SpecError
 from tests.extent import examples
 
 EXAMPLES = Path(__file__).parents[2] / "examples"

@@ -17,9 +17,9 @@ from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load_file
 from etcdpilot.console.errors import show
 from etcdpilot.console.selecting import default_state
-from etcdpilot.model.codes import EXPLANATIONS
+from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.plans import Refusal
+from etcdpilot.model.plans.plans import Refusal
 
 ROOT = Path(__file__).parents[2]
 SOURCE = Path(etcdpilot.__file__).parent

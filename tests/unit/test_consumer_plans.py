@@ -8,20 +8,20 @@ from dataclasses import replace
 from datetime import timedelta
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.certificates import CertificateSpec
-from etcdpilot.model.cluster import ClusterSpec, TlsMode
-from etcdpilot.model.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
-from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec, Program
-from etcdpilot.model.files import FileObservation
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.logins import HostKeys, Ssh
-from etcdpilot.model.member_steps import PromoteLearner, RemoveMember
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.steps import RestartMember, StopAndDisable
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.certificates import CertificateSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, TlsMode
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
+from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.logins import HostKeys, Ssh
+from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
+from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
+from etcdpilot.model.steps.steps import RestartMember, StopAndDisable
 from etcdpilot.planning import plan, restart_plan, stop_plan
-from etcdpilot.planning.consumers import unreachable_consumers, updates_due
-from etcdpilot.planning.rotation import due_renewals_plan
-from etcdpilot.planning.starting import start_plan
+from etcdpilot.planning.commands.rotation import due_renewals_plan
+from etcdpilot.planning.commands.starting import start_plan
+from etcdpilot.planning.converge.consumers import unreachable_consumers, updates_due
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.consumer_files import access_of, default_paths
 from tests.doubles.clock import EPOCH

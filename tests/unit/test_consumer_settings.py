@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from etcdpilot.model.consumers import ConsumerSpec, Program
-from etcdpilot.model.logins import HostKeys, Ssh
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
+from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.rendering.consumer_commands import check_command
 from etcdpilot.rendering.consumer_settings import from_template, read_settings, with_settings
 from etcdpilot.rendering.consumers import ClientAccess

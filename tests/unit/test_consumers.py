@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from etcdpilot.model.consumers import Program
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.consumers import Program
 from etcdpilot.rendering.consumer_settings import read_settings
 from etcdpilot.rendering.consumers import ClientAccess, consumer_lines, too_old_for
 

@@ -40,17 +40,17 @@ from etcdpilot.features.dashboard.samples import MOST, Samples
 from etcdpilot.features.dashboard.server import FILES, Dashboard
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.answers import EventType, WatchEvent
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.events import Done, Started
-from etcdpilot.model.files import FileSpec, Text
-from etcdpilot.model.membership import Membership, MemberState, Quorum
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.runs import outline
+from etcdpilot.model.etcd.answers import EventType, WatchEvent
+from etcdpilot.model.plans.events import Done, Started
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.plans.runs import outline
+from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.status import MemberRow, Status
-from etcdpilot.model.steps import RestartMember, WriteFiles
-from etcdpilot.planning.proof import planned_steps
+from etcdpilot.model.spec.files import FileSpec, Text
+from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.steps.steps import RestartMember, WriteFiles
+from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import RunRecord, runs
 from tests.accessibility import contrast, shortcomings

@@ -13,7 +13,7 @@ from etcdpilot.etcd.keys import as_bytes
 from etcdpilot.features.dashboard import key_tree
 from etcdpilot.features.dashboard.key_tree import Entry, Level, list_level
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.answers import Header, RangeResult
+from etcdpilot.model.etcd.answers import Header, RangeResult
 
 
 class SortedKeys:

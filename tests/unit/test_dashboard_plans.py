@@ -18,14 +18,14 @@ from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.plans import approval, run_page
 from etcdpilot.features.dashboard.proposals import Approving, Planner, Proposal, digest
 from etcdpilot.model.errors import HostFailed, Refused
-from etcdpilot.model.events import Started
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.rotation import Rotation, RotationPhase
-from etcdpilot.model.runs import outline
+from etcdpilot.model.plans.events import Started
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.plans.runs import outline
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.steps import RestartMember
-from etcdpilot.planning.proof import planned_steps
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.rotation import Rotation, RotationPhase
+from etcdpilot.model.steps.steps import RestartMember
+from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.rotation import note_rotation
 from etcdpilot.state.runs import RunRecord, runs

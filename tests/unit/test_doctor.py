@@ -18,20 +18,20 @@ from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import NOT_SHOWN, diagnose
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.answers import Alarm, AlarmType, Header
-from etcdpilot.model.auth_differences import OPEN, AuthDifferences
-from etcdpilot.model.certificates import AuthoritySpec
-from etcdpilot.model.codes import EXPLANATIONS
-from etcdpilot.model.evidence import ClusterEvidence, Consumer, LivenessProbe
+from etcdpilot.model.codes.codes import EXPLANATIONS
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, Header
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.observation import Marker
-from etcdpilot.model.plans import PlannedStep, Refusal
-from etcdpilot.model.returned import ReturnedMember
-from etcdpilot.model.status import Backups, MissingSchedule
-from etcdpilot.model.steps import RestartMember
+from etcdpilot.model.plans.plans import PlannedStep, Refusal
+from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
+from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.reports.status import Backups, MissingSchedule
+from etcdpilot.model.spec.certificates import AuthoritySpec
+from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import Marker
+from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing import consumers
 from etcdpilot.observing.causes import cause_in

@@ -29,7 +29,7 @@ from etcdpilot.clusterfile.load import load, resolve
 from etcdpilot.clusterfile.schema_document import json_schema
 from etcdpilot.etcd.other_names import CLIENT
 from etcdpilot.model import errors
-from etcdpilot.model.codes import EXPLANATIONS, PROMISES
+from etcdpilot.model.codes.codes import EXPLANATIONS, PROMISES
 from etcdpilot.observing.causes import CAUSES, cause_in
 from tests.command_blocks import blocks_of, sections_of
 from tests.unit.test_suggested_commands import problem

@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 
 from etcdpilot import planning
-from etcdpilot.model.certificate_steps import CreateAuthorities, IssueOperatorCertificate
-from etcdpilot.model.cluster import MemberSpec, TlsMode
-from etcdpilot.model.files import Text
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.member_steps import RemoveMember, UpdateMember
-from etcdpilot.model.steps import RestartMember, Step, WriteFiles
-from etcdpilot.planning.encryption import PeerScheme, peer_schemes, transitional_spec
+from etcdpilot.model.spec.cluster import MemberSpec, TlsMode
+from etcdpilot.model.spec.files import Text
+from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
+from etcdpilot.model.steps.member_steps import RemoveMember, UpdateMember
+from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
+from etcdpilot.planning.converge.encryption import PeerScheme, peer_schemes, transitional_spec
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.running import environment_options
 from etcdpilot.workflows.certificates import has_run_without_tls

@@ -8,15 +8,23 @@ import asyncio
 import pytest
 
 from etcdpilot.applying.engine import carry_out
-from etcdpilot.model.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, LockLost, Refused
-from etcdpilot.model.events import Done, Event, Failed, PlanBecameStale, Planned, Started, Waiting
-from etcdpilot.model.locks import Progress
-from etcdpilot.model.member_steps import AddLearner, PromoteLearner, StartLearner
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.steps import Step
-from etcdpilot.planning.proof import planned_steps
+from etcdpilot.model.plans.events import (
+    Done,
+    Event,
+    Failed,
+    PlanBecameStale,
+    Planned,
+    Started,
+    Waiting,
+)
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.state.locks import Progress
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
+from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, StartLearner
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.proof import planned_steps
 from tests.doubles.simulation import SimulatedExecutor
 
 A_B_C = Membership.of(a=MemberState.VOTING, b=MemberState.VOTING, c=MemberState.VOTING)

@@ -6,9 +6,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.cluster import ServiceStyle
-from etcdpilot.model.files import FileObservation, Text
-from etcdpilot.planning.files import option_refusals
+from etcdpilot.model.spec.cluster import ServiceStyle
+from etcdpilot.model.spec.files import FileObservation, Text
+from etcdpilot.planning.checks.files import option_refusals
 from etcdpilot.rendering.env_file import HEADER
 from tests.unit.clusters import SERVICE, cluster, member, observation, planning_input
 from tests.unit.test_plan_warnings import GOOD, MEMORY, host

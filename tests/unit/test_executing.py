@@ -28,18 +28,18 @@ from etcdpilot.model.errors import (
     SpecError,
     StalePlanError,
 )
-from etcdpilot.model.events import Event, Planned
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.member_steps import ProbePeer
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.observation import EtcdObservation, Marker, Observation
-from etcdpilot.model.operations import OpenOperation, OperationKind
-from etcdpilot.model.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.status import MemberRow, Status
+from etcdpilot.model.plans.events import Event, Planned
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.reports.status import MemberRow, Status
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.member_steps import ProbePeer
 from etcdpilot.observing.status import status_of
-from etcdpilot.planning.ownership import is_a_strangers
-from etcdpilot.planning.proof import planned_steps
+from etcdpilot.planning.checks.ownership import is_a_strangers
+from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.releases.local_binaries import HERE
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import ADDRESSES, IDENTITY, Identity

@@ -14,10 +14,10 @@ from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem, Unavailable
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.answers import MemberEntry
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.observing.external import endpoints_of, names_of
-from etcdpilot.planning.external import for_external_cluster
+from etcdpilot.planning.commands.external import for_external_cluster
 from etcdpilot.workflows.external import option_for
 from etcdpilot.workflows.selected import SelectedCluster
 

@@ -8,16 +8,16 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.console import external_members
-from etcdpilot.model.answers import Header, MemberEntry, MemberStatus
-from etcdpilot.model.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.external import external_cluster
+from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.observation import EtcdObservation, Observation
-from etcdpilot.model.plans import PlanningInput
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
+from etcdpilot.model.spec.external import external_cluster
+from etcdpilot.model.state.observation import EtcdObservation, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members import membership
-from etcdpilot.planning.external_members import (
+from etcdpilot.planning.commands.external_members import (
     join_plan,
     leave_plan,
     move_plan,

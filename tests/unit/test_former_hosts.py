@@ -11,18 +11,18 @@ import pytest
 
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.answers import MemberEntry
-from etcdpilot.model.cluster import TlsMode
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.membership import MemberState
-from etcdpilot.model.observation import HostObservation, Marker, Observation
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.steps import DisableService, MoveDataAside
-from etcdpilot.model.versions import Version
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.cluster import TlsMode
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import HostObservation, Marker, Observation
+from etcdpilot.model.steps.steps import DisableService, MoveDataAside
 from etcdpilot.planning import plan
-from etcdpilot.planning.recovering import quorum_refusals
-from etcdpilot.planning.restoring import restore_plan
+from etcdpilot.planning.commands.recovering import quorum_refusals
+from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.workflows.machines import left_machines, note_machines, note_newcomers
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost

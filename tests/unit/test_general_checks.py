@@ -8,23 +8,23 @@ from dataclasses import replace
 import pytest
 
 from etcdpilot import planning
-from etcdpilot.model.adoption_steps import MoveIntoService
-from etcdpilot.model.answers import Alarm, AlarmType
-from etcdpilot.model.consumer_steps import PauseFailover, ResumeFailover
+from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.step_facts import HasReason
-from etcdpilot.model.steps import FreeHosts, RemoveMember, RestartMember, Step
-from etcdpilot.model.upkeep_policy import Action, AutomaticChange
-from etcdpilot.planning.destroying import destroy_plan
-from etcdpilot.planning.general_checks import CHECKS, PREMISES, CheckName, plan_of
-from etcdpilot.planning.repairs import remove_learner_plan
-from etcdpilot.planning.rescue import rescue_plan
-from etcdpilot.planning.restoring import restore_plan
-from etcdpilot.planning.rotation import due_renewals_plan, renewal_plan, rotation_plan
-from etcdpilot.planning.schedule import schedule_plan, unschedule_plan
-from etcdpilot.planning.space import Worth, defrag_plan, nospace_plan
-from etcdpilot.planning.starting import start_plan
+from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
+from etcdpilot.model.steps.step_facts import HasReason
+from etcdpilot.model.steps.steps import FreeHosts, RemoveMember, RestartMember, Step
+from etcdpilot.planning.checks.general_checks import CHECKS, PREMISES, CheckName, plan_of
+from etcdpilot.planning.commands.repairs import remove_learner_plan
+from etcdpilot.planning.commands.rescue import rescue_plan
+from etcdpilot.planning.commands.restoring import restore_plan
+from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan, rotation_plan
+from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
+from etcdpilot.planning.commands.starting import start_plan
+from etcdpilot.planning.converge.destroying import destroy_plan
+from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
 from tests.unit.test_pausing_patroni import PATRONI
 from tests.unit.test_restoring import restore_of
 from tests.unit.test_rotation import dark, running

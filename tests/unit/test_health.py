@@ -12,12 +12,12 @@ from etcdpilot.applying import waits
 from etcdpilot.applying.health import data_proof
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.abilities import OF_SYSTEMD
-from etcdpilot.model.answers import Alarm, AlarmType, HashOfKeys, Header, RangeResult
-from etcdpilot.model.comparison import Effort
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header, RangeResult
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.observation import EtcdObservation
+from etcdpilot.model.spec.abilities import OF_SYSTEMD
+from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing import digests
 from etcdpilot.observing.clock import until
 from tests.doubles.simulated_members import simulated_status

@@ -28,15 +28,15 @@ from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.shell import explained, read_all
 from etcdpilot.hosts.ssh import SshHost
-from etcdpilot.model.answers import MemberStatus
-from etcdpilot.model.certificates import AuthoritySpec, name_text
-from etcdpilot.model.consumers import ConsumerSpec, Program
-from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.logins import HostKeys, Ssh
-from etcdpilot.model.observation import DataObservation, Machine, ServiceObservation
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.spec.certificates import AuthoritySpec, name_text
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
+from etcdpilot.model.spec.logins import HostKeys, Ssh
+from etcdpilot.model.state.observation import DataObservation, Machine, ServiceObservation
 from etcdpilot.observing import metrics
 from etcdpilot.observing.cluster import look
 from etcdpilot.observing.consumers import FILES, consumers_in, probes_in

@@ -6,7 +6,7 @@ from __future__ import annotations
 import pytest
 
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.interfaces import address_on, unread, with_addresses
+from etcdpilot.model.spec.interfaces import address_on, unread, with_addresses
 from tests.unit.clusters import cluster, member
 
 

@@ -17,7 +17,7 @@ from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.changing import KeyImport
 from etcdpilot.features.keys.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.answers import Header, RangeResult
+from etcdpilot.model.etcd.answers import Header, RangeResult
 
 
 @pytest.mark.parametrize(

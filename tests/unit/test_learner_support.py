@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 
 from etcdpilot.model.advice import Command, Remedy, rendered
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.upgrade_first import UpgradeFirst
-from etcdpilot.model.versions import Version
-from etcdpilot.planning.external_members import join_plan, replace_plan
+from etcdpilot.model.spec.upgrade_first import UpgradeFirst
+from etcdpilot.planning.commands.external_members import join_plan, replace_plan
 from tests.doubles.scenario import Scenario
 
 PEER = ("http://10.0.0.20:2380",)

@@ -11,11 +11,11 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from etcdpilot.model.answers import MemberEntry
-from etcdpilot.model.files import FileObservation, LeafCertificate, LeafKey
-from etcdpilot.model.issuers import installed_issuer
-from etcdpilot.model.steps import RestartMember, Step, WriteFiles
-from etcdpilot.planning.lifetimes import expiry_refusals
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.spec.files import FileObservation, LeafCertificate, LeafKey
+from etcdpilot.model.spec.issuers import installed_issuer
+from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
+from etcdpilot.planning.checks.lifetimes import expiry_refusals
 from etcdpilot.rendering.certificate_files import certificate_files
 from tests.doubles.simulated_certificates import simulated_authority, simulated_leaf
 from tests.doubles.simulated_cluster import SimulatedCluster
@@ -136,11 +136,11 @@ def test_pki_renew_is_not_suggested_for_certificates_of_somebody_else():
 
 
 MUTANT: tuple[str, Callable[..., object]] = (
-    "etcdpilot.planning.changing.renewals_first",
+    "etcdpilot.planning.converge.changing.renewals_first",
     lambda changes, observed: ({}, changes),
 )
 WITHOUT_EXPIRY_CHECK: tuple[str, Callable[..., object]] = (
-    "etcdpilot.planning.lifetimes.ending_certificates",
+    "etcdpilot.planning.checks.lifetimes.ending_certificates",
     lambda *_: (),
 )
 

@@ -19,11 +19,18 @@ from etcdpilot.features.lint import command
 from etcdpilot.features.lint.checking import check, correct
 from etcdpilot.features.lint.releases import EVERY_LINE
 from etcdpilot.features.lint.texts import Document, LintFinding
-from etcdpilot.model.cluster import ClusterSpec, Discovery, Dns, HostKind, MemberSpec, ServiceStyle
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.etcd_options import available
-from etcdpilot.model.files import Text
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.etcd_options import available
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import (
+    ClusterSpec,
+    Discovery,
+    Dns,
+    HostKind,
+    MemberSpec,
+    ServiceStyle,
+)
+from etcdpilot.model.spec.files import Text
 from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.options import member_options

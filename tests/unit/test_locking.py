@@ -19,8 +19,9 @@ from etcdpilot.applying.engine import carry_out
 from etcdpilot.applying.locking import ClusterLock, Moment, interrupted, locked_hosts
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, Lock, lock_state
 from etcdpilot.model.errors import HostFailed, LockLost, Refused
-from etcdpilot.model.events import Event
-from etcdpilot.model.locks import (
+from etcdpilot.model.plans.events import Event
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.state.locks import (
     Controller,
     Free,
     HeldBy,
@@ -31,10 +32,9 @@ from etcdpilot.model.locks import (
     Superseded,
     is_superseded,
 )
-from etcdpilot.model.member_steps import RemoveMember
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.plans import Plan
-from etcdpilot.planning.proof import planned_steps
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.planning.checks.proof import planned_steps
 from tests.doubles.simulation import SimulatedExecutor
 
 REMOVING = Progress(3, 9, "remove etcd-2")

@@ -15,26 +15,16 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.model.backups import BackupSpec
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Busy, Refused, SpecError, StalePlanError
-from etcdpilot.model.health import Proof
-from etcdpilot.model.issuers import installed_issuer
-from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.notices import NotifySpec
-from etcdpilot.model.plans import Plan, Refusal
-from etcdpilot.model.release_steps import EnableDowngrade
-from etcdpilot.model.steps import (
-    DisableService,
-    InstallBinaries,
-    MoveData,
-    MoveDataAside,
-    Step,
-    WriteFiles,
-)
-from etcdpilot.model.upkeep_policy import (
+from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.reports.health import Proof
+from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
+from etcdpilot.model.spec.backups import BackupSpec
+from etcdpilot.model.spec.issuers import installed_issuer
+from etcdpilot.model.spec.notices import NotifySpec
+from etcdpilot.model.spec.upkeep_policy import (
     Action,
     AutomaticChange,
     ChangeHistory,
@@ -43,12 +33,27 @@ from etcdpilot.model.upkeep_policy import (
     TimeWindow,
     UpkeepPolicy,
 )
-from etcdpilot.model.user_steps import EnableAuthentication
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.release_steps import EnableDowngrade
+from etcdpilot.model.steps.steps import (
+    DisableService,
+    InstallBinaries,
+    MoveData,
+    MoveDataAside,
+    Step,
+    WriteFiles,
+)
+from etcdpilot.model.steps.user_steps import EnableAuthentication
 from etcdpilot.observing.evidence import others_reach
-from etcdpilot.planning.maintenance import default_schedule, due_tasks, intervals, reason_to_wait
-from etcdpilot.planning.proof import planned_steps
-from etcdpilot.planning.repairs import other_changes, reason_to_look_again
-from etcdpilot.planning.rotation import due_renewals_plan
+from etcdpilot.planning.checks.proof import planned_steps
+from etcdpilot.planning.commands.maintenance import (
+    default_schedule,
+    due_tasks,
+    intervals,
+    reason_to_wait,
+)
+from etcdpilot.planning.commands.repairs import other_changes, reason_to_look_again
+from etcdpilot.planning.commands.rotation import due_renewals_plan
 from etcdpilot.rendering.schedule import Job, service_text, timer_text
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity

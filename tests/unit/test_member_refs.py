@@ -7,8 +7,8 @@ import json
 
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.member_refs import MemberRef, MemberRole, earlier, plain_name, retired, role_of
-from etcdpilot.model.member_steps import RemoveMember
-from etcdpilot.model.observation import Marker
+from etcdpilot.model.state.observation import Marker
+from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.rendering.marker import marker_text, read_marker
 from etcdpilot.state.records import Identity

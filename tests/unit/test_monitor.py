@@ -30,15 +30,15 @@ from etcdpilot.features.monitor.targets import (
     of_cluster_file,
     of_external_cluster,
 )
-from etcdpilot.model.answers import Alarm, AlarmType, HashOfKeys, Header
-from etcdpilot.model.codes import EXPLANATIONS
+from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.evidence import ClusterEvidence
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.plans import PlannedStep
+from etcdpilot.model.plans.plans import PlannedStep
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.steps import RestartMember
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.workflows.diagnose import diagnosis_of
 from etcdpilot.workflows.selected import SelectedCluster
 from tests.grafana_schema import schema_problems

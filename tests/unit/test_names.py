@@ -9,14 +9,14 @@ from typing import cast
 import pytest
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.bootstrap import with_settled
-from etcdpilot.model.cluster import ClusterSpec, Dns
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.names import NamesObservation, Otherwise, SrvTarget
-from etcdpilot.model.observation import EtcdObservation, HostObservation, Observation
-from etcdpilot.planning.names import certificate_findings, name_findings, settled_names
+from etcdpilot.model.reports.names import NamesObservation, Otherwise, SrvTarget
+from etcdpilot.model.spec.bootstrap import with_settled
+from etcdpilot.model.spec.cluster import ClusterSpec, Dns
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
+from etcdpilot.planning.checks.names import certificate_findings, name_findings, settled_names
 from etcdpilot.rendering import dns_records
 from etcdpilot.rendering.certificate_files import peer_certificate, server_certificate
 
@@ -244,7 +244,7 @@ def test_an_unavailable_dns_server_is_not_reported_as_a_missing_record():
 
 
 def test_etcd_3_4_without_tls_gets_a_warning_about_srv_records():
-    from etcdpilot.planning.names import warnings_of_names
+    from etcdpilot.planning.checks.names import warnings_of_names
 
     old = cluster(("3.5.30", "3.4.23"), ("members:", "tls: {mode: off}\nmembers:"))
     assert isinstance(old.bootstrap, Dns)

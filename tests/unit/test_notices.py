@@ -16,11 +16,11 @@ import pytest
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
-from etcdpilot.model.notices import Event, Notice, NotifySpec, SentNotices
+from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.upkeep_policy import Action, AutomaticChange, Proposal, UpkeepPolicy
-from etcdpilot.planning.notices import new_notices
+from etcdpilot.model.spec.notices import Event, Notice, NotifySpec, SentNotices
+from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal, UpkeepPolicy
+from etcdpilot.planning.commands.notices import new_notices
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import NOTICES, TASKS
 from etcdpilot.workflows.upkeep.notifying import notify

@@ -14,10 +14,15 @@ import click
 import pytest
 
 from etcdpilot.cli.main import main
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.operations import OpenOperation, OperationKind
-from etcdpilot.model.rotation import Rotation, RotationPhase
-from etcdpilot.planning.open_operations import TABLE, Admission, admissions, operation_refusals
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.rotation import Rotation, RotationPhase
+from etcdpilot.planning.commands.open_operations import (
+    TABLE,
+    Admission,
+    admissions,
+    operation_refusals,
+)
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.paused import note_resumed, paused_programs

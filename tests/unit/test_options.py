@@ -13,8 +13,8 @@ from hypothesis import strategies as some
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.managed_options import OWNED_OPTIONS
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd_option_table import GATE_RELEASES, OPTIONS, OptionKind, is_since
-from etcdpilot.model.etcd_options import (
+from etcdpilot.model.etcd.etcd_option_table import GATE_RELEASES, OPTIONS, OptionKind, is_since
+from etcdpilot.model.etcd.etcd_options import (
     available,
     check_together,
     check_value,
@@ -26,7 +26,7 @@ from etcdpilot.model.etcd_options import (
     translated,
     why_unavailable,
 )
-from etcdpilot.model.releases import (
+from etcdpilot.model.etcd.releases import (
     FLAWS,
     KNOWN_BAD,
     RECOMMENDED,
@@ -35,7 +35,7 @@ from etcdpilot.model.releases import (
     refusals_as_upgrade_target,
     warnings_when_building,
 )
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.rendering.options import is_bootstrap_only, variable
 
 V34, V35, V36, V37 = (Version.parse(text) for text in ("3.4.23", "3.5.30", "3.6.14", "3.7.1"))

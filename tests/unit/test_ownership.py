@@ -17,14 +17,14 @@ from etcdpilot.applying.data import rename_data
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.drivers.host_facts import installed_etcd
 from etcdpilot.hosts import local
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Absent, Known
-from etcdpilot.model.observation import DataObservation, InstalledEtcd, Observation, Process
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.steps import RenameData
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.state.observation import DataObservation, InstalledEtcd, Observation, Process
+from etcdpilot.model.steps.steps import RenameData
 from etcdpilot.planning import plan, restart_plan, stop_plan
-from etcdpilot.planning.destroying import destroy_plan
+from etcdpilot.planning.converge.destroying import destroy_plan
 from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.state.records import KEPT_DATA
 from tests.doubles.scenario import Scenario

@@ -13,10 +13,10 @@ import pytest
 
 from etcdpilot.applying import failover
 from etcdpilot.hosts import quoting
-from etcdpilot.model.consumer_steps import PauseFailover, ResumeFailover
-from etcdpilot.model.consumers import ConsumerSpec, Program
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.logins import HostKeys, Ssh
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
+from etcdpilot.model.spec.logins import HostKeys, Ssh
+from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.paused import paused_programs
 from tests.states import writing

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.serialization import pkcs7, pkcs12
 
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.libs import pem
-from etcdpilot.model.certificates import AuthoritySpec, KeyKind
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.pki.keys import key_pem, load_key, make_key, traditional_key_pem
 from tests.saved_forms import BROKEN, WORKING, as_der

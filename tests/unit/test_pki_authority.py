@@ -10,7 +10,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from cryptography import x509
 
-from etcdpilot.model.certificates import (
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import (
     CLIENT_AUTHORITY,
     PEER_AUTHORITY,
     AuthoritySpec,
@@ -19,7 +20,6 @@ from etcdpilot.model.certificates import (
     KeyUsage,
     Purpose,
 )
-from etcdpilot.model.errors import SpecError
 from etcdpilot.pki import reading
 from etcdpilot.pki.authority import (
     Authority,
@@ -242,5 +242,7 @@ def test_an_invalid_certificate_specification_is_refused(change: dict[str, objec
 
 
 def test_only_the_pki_package_imports_cryptography():
-    script = "import sys, etcdpilot.model.certificates; sys.exit('cryptography' in sys.modules)"
+    script = (
+        "import sys, etcdpilot.model.spec.certificates; sys.exit('cryptography' in sys.modules)"
+    )
     assert subprocess.run([sys.executable, "-c", script], check=False).returncode == 0

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.model.certificates import CertificateFacts, KeyUsage, Purpose
 from etcdpilot.model.findings import Severity
+from etcdpilot.model.spec.certificates import CertificateFacts, KeyUsage, Purpose
 from etcdpilot.observing.certificate_files import purpose_of
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate, covers
 from etcdpilot.pki.remedies import IssuedBy

@@ -9,25 +9,25 @@ import pytest
 
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.plans import ProgressPrinter, plan_text
-from etcdpilot.model.cluster import HostKind
-from etcdpilot.model.events import PlanBecameStale
-from etcdpilot.model.files import FileObservation, FileSpec, LeafKey, Text
 from etcdpilot.model.knowledge import Absent, Unknown
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.member_steps import RemoveMember
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.observation import (
+from etcdpilot.model.plans.events import PlanBecameStale
+from etcdpilot.model.plans.plans import FileChange, Plan, PlannedStep, Refusal
+from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.files import FileObservation, FileSpec, LeafKey, Text
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,
     Machine,
     ServiceObservation,
 )
-from etcdpilot.model.plans import FileChange, Plan, PlannedStep, Refusal
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.steps import RestartMember, Step, WriteFiles
-from etcdpilot.planning.building import hardware_warnings, room_refusals
-from etcdpilot.planning.differences import file_changes, unified
-from etcdpilot.planning.ownership import unseen_warnings
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
+from etcdpilot.planning.checks.ownership import unseen_warnings
+from etcdpilot.planning.converge.building import hardware_warnings, room_refusals
+from etcdpilot.planning.converge.differences import file_changes, unified
 from tests.unit.clusters import cluster, member, observation, planning_input
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

@@ -12,16 +12,16 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.applying.engine import carry_out
-from etcdpilot.model.answers import Alarm, AlarmType
-from etcdpilot.model.cluster import Subject
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.member_steps import MoveLeader, ProbePeer, RemoveMember, StartLearner
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.observation import DataObservation, EtcdObservation, Process
-from etcdpilot.model.plans import Plan, Refusal
-from etcdpilot.model.steps import (
+from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.spec.cluster import Subject
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.observation import DataObservation, EtcdObservation, Process
+from etcdpilot.model.steps.member_steps import MoveLeader, ProbePeer, RemoveMember, StartLearner
+from etcdpilot.model.steps.steps import (
     MoveDataAside,
     RestartMember,
     StartMembers,
@@ -31,9 +31,10 @@ from etcdpilot.model.steps import (
 )
 from etcdpilot.model.unreachable import NO_LEADER, SILENT
 from etcdpilot.planning import plan as planned
-from etcdpilot.planning import proof, restart_plan, unfinished
-from etcdpilot.planning.general_checks import plan_of
-from etcdpilot.planning.membership import (
+from etcdpilot.planning import restart_plan, unfinished
+from etcdpilot.planning.checks import proof
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.converge.membership import (
     client_warnings,
     loopback_refusals,
     only_voter_refusals,

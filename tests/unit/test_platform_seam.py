@@ -15,7 +15,7 @@ MAY_KNOW_THE_KIND = (
     "platforms/choosing.py",
     "drivers/choosing.py",
     "hosts/cluster_hosts.py",
-    "model/cluster.py",
+    "model/spec/cluster.py",
     "clusterfile/",
     "libs/",  # cannot import a cluster
 )

@@ -9,9 +9,9 @@ import pytest
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import hosts_of
-from etcdpilot.model.cluster import HostKind
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.steps import (
+from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.steps.steps import (
     EnableServices,
     InstallBinaries,
     StartMembers,

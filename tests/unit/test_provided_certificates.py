@@ -11,22 +11,22 @@ import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.console.plans import built_text
-from etcdpilot.model.certificate_steps import CreateAuthorities
-from etcdpilot.model.certificates import AuthoritySpec
-from etcdpilot.model.cluster import CertificateFiles, ClusterSpec, Tls
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.files import LeafCertificate, ProvidedFile
-from etcdpilot.model.given import GivenFiles, GivenObservation
-from etcdpilot.model.issuers import given_issuer
 from etcdpilot.model.knowledge import Absent
-from etcdpilot.model.observation import (
+from etcdpilot.model.spec.certificates import AuthoritySpec
+from etcdpilot.model.spec.cluster import CertificateFiles, ClusterSpec, Tls
+from etcdpilot.model.spec.files import LeafCertificate, ProvidedFile
+from etcdpilot.model.spec.given import GivenFiles, GivenObservation
+from etcdpilot.model.spec.issuers import given_issuer
+from etcdpilot.model.state.observation import (
     DataObservation,
     HostObservation,
     Machine,
     ServiceObservation,
 )
-from etcdpilot.model.recorded_state import AuthorityKept, RecordedState
-from etcdpilot.model.steps import StartMembers, WriteFiles
+from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
+from etcdpilot.model.steps.certificate_steps import CreateAuthorities
+from etcdpilot.model.steps.steps import StartMembers, WriteFiles
 from etcdpilot.planning import plan
 from etcdpilot.rendering.certificate_files import certificate_files, wanted_requests
 from etcdpilot.rendering.options import member_options
@@ -312,7 +312,7 @@ def test_a_wrong_clock_is_accepted_without_certificates():
         )
         for n in range(3)
     )
-    from etcdpilot.model.cluster import TlsMode
+    from etcdpilot.model.spec.cluster import TlsMode
 
     off = cluster(*plain, tls={"mode": TlsMode.OFF})
     hosts = [host(NOW - timedelta(days=3), "192.168.7.7") for _ in range(3)]

@@ -12,8 +12,8 @@ import pytest
 
 import etcdpilot
 from etcdpilot.model.errors import Busy, SpecError
-from etcdpilot.model.operations import OpenOperation, OperationKind
-from etcdpilot.model.users import Login, UserSpec
+from etcdpilot.model.spec.users import Login, UserSpec
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.state import records
 from etcdpilot.state.declaring import Note, Record, Stored
 from etcdpilot.state.directory import KeptPair, StateFolder

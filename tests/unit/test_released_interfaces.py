@@ -11,9 +11,9 @@ import pytest
 from etcdpilot.clusterfile import cache
 from etcdpilot.clusterfile.load import load
 from etcdpilot.console.documents import step_document
-from etcdpilot.model.certificate_steps import CreateAuthorities
 from etcdpilot.model.codec import decode
-from etcdpilot.model.files import FileObservation, FileSpec, Text
+from etcdpilot.model.spec.files import FileObservation, FileSpec, Text
+from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.observing.causes import cause_in
 from etcdpilot.platforms.units import needs_restart
 from etcdpilot.releases import archives

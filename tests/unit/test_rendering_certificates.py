@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpilot.model.certificates import CLIENT_AUTHORITY, PEER_AUTHORITY, CertificateSpec, Purpose
-from etcdpilot.model.cluster import CertificateFiles, ClusterSpec, Profile, Subject, TlsMode
-from etcdpilot.model.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey
+from etcdpilot.model.spec.certificates import (
+    CLIENT_AUTHORITY,
+    PEER_AUTHORITY,
+    CertificateSpec,
+    Purpose,
+)
+from etcdpilot.model.spec.cluster import CertificateFiles, ClusterSpec, Profile, Subject, TlsMode
+from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey
 from etcdpilot.rendering.certificate_files import certificate_files
 from tests.unit.clusters import cluster, member
 

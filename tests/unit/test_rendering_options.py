@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpilot.model.cluster import (
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import (
     Discovery,
     Dns,
     HostKind,
@@ -13,8 +14,7 @@ from etcdpilot.model.cluster import (
     Subject,
     TlsMode,
 )
-from etcdpilot.model.observation import Process
-from etcdpilot.model.versions import Version
+from etcdpilot.model.state.observation import Process
 from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.options import flag, member_options, split, variable
 from etcdpilot.rendering.running import options_that_differ, running_options

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpilot.model.cluster import HostKind, ServiceStyle
-from etcdpilot.model.files import Text
-from etcdpilot.model.observation import Marker
+from etcdpilot.model.spec.cluster import HostKind, ServiceStyle
+from etcdpilot.model.spec.files import Text
+from etcdpilot.model.state.observation import Marker
 from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.env_file import env_file
 from etcdpilot.rendering.local_script import local_script

@@ -9,12 +9,12 @@ import pytest
 
 from etcdpilot import planning
 from etcdpilot.model.member_refs import retired
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.status import Status
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.status import Status
 from etcdpilot.observing.status import status_of
-from etcdpilot.planning.membership import REDUCED_REDUNDANCY
-from etcdpilot.planning.repairs import other_changes
-from etcdpilot.planning.starting import is_housekeeping
+from etcdpilot.planning.commands.repairs import other_changes
+from etcdpilot.planning.commands.starting import is_housekeeping
+from etcdpilot.planning.converge.membership import REDUCED_REDUNDANCY
 from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows import cluster_file, members
 from etcdpilot.workflows.execute import CurrentFile

@@ -23,15 +23,17 @@ from etcdpilot.diagnosing.returned import returned_members
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.table_values import StoredLease
 from etcdpilot.libs.snapshot.values import KeysHash
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence
+from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
-from etcdpilot.model.membership import MemberState
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.restore_steps import PrepareData, ProveRestored, SwitchToRestoredCluster
-from etcdpilot.model.restoring import (
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
+from etcdpilot.model.reports.survivors import Survivor, most_advanced
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.restoring import (
     Programs,
     Restore,
     Restored,
@@ -40,13 +42,11 @@ from etcdpilot.model.restoring import (
     identity_of,
     restore_flags,
 )
-from etcdpilot.model.returned import ReturnedMember
-from etcdpilot.model.revisions import RevisionFloor
-from etcdpilot.model.steps import InstallBinaries, MoveDataAside, StartMembers
-from etcdpilot.model.survivors import Survivor, most_advanced
-from etcdpilot.model.versions import Version
+from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.model.steps.restore_steps import PrepareData, ProveRestored, SwitchToRestoredCluster
+from etcdpilot.model.steps.steps import InstallBinaries, MoveDataAside, StartMembers
 from etcdpilot.observing import comparing
-from etcdpilot.planning.restoring import restore_plan
+from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import note_restore, recovery_folder
 from etcdpilot.workflows import recovering, survivors

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
-from etcdpilot.planning.retention import expendable, kept
+from etcdpilot.planning.commands.retention import expendable, kept
 from tests.unit.test_snapshot_values import MANIFEST
 
 NOW = datetime(2026, 3, 15, 12, 0, tzinfo=UTC)

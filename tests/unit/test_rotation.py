@@ -14,20 +14,26 @@ import pytest
 
 from etcdpilot import planning
 from etcdpilot.applying.engine import carry_out
-from etcdpilot.model.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.consumer_steps import RenewClients
-from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec, Program
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.logins import HostKeys, Ssh
-from etcdpilot.model.member_steps import MoveLeader
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.recorded_state import IssuedClient
-from etcdpilot.model.rotation import RotationPhase
-from etcdpilot.model.steps import RestartMember, SaveSnapshot, StartMembers, StopMembers, WriteFiles
-from etcdpilot.planning.rescue import rescue_plan
-from etcdpilot.planning.rotation import due_renewals_plan, renewal_plan, rotation_plan
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
+from etcdpilot.model.spec.logins import HostKeys, Ssh
+from etcdpilot.model.state.recorded_state import IssuedClient
+from etcdpilot.model.state.rotation import RotationPhase
+from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
+from etcdpilot.model.steps.consumer_steps import RenewClients
+from etcdpilot.model.steps.member_steps import MoveLeader
+from etcdpilot.model.steps.steps import (
+    RestartMember,
+    SaveSnapshot,
+    StartMembers,
+    StopMembers,
+    WriteFiles,
+)
+from etcdpilot.planning.commands.rescue import rescue_plan
+from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan, rotation_plan
 from tests.doubles.simulated_members import Harmed
 from tests.doubles.simulated_trust import SimulatedTlsCluster
 from tests.unit.clusters import cluster as a_cluster

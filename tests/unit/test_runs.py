@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.errors import HostFailed, Refused
-from etcdpilot.model.events import Done, Failed, Planned, Started, Waiting
-from etcdpilot.model.membership import Membership, MemberState, Quorum
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.steps import RestartMember
-from etcdpilot.planning.proof import planned_steps
+from etcdpilot.model.plans.events import Done, Failed, Planned, Started, Waiting
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.steps.steps import RestartMember
+from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import FOLDER, RunRecord, read_run, recorded, request_stop, runs
 from tests.doubles.clock import ManualClock

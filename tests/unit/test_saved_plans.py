@@ -13,21 +13,27 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.certificates import CertificateSpec
 from etcdpilot.model.codec import decode, encode
-from etcdpilot.model.consumer_steps import UpdateConsumer
 from etcdpilot.model.errors import StalePlanError
-from etcdpilot.model.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey, Text
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.plans import FileChange, Plan, Refusal
-from etcdpilot.model.saved_plans import (
+from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
+from etcdpilot.model.plans.saved_plans import (
     first_difference,
     plan_from_document,
     plan_to_document,
     without_secrets,
 )
-from etcdpilot.model.steps import InstallBinaries, RestartMember, StartMembers, Step, WriteFiles
-from etcdpilot.planning import proof
+from etcdpilot.model.spec.certificates import CertificateSpec
+from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey, Text
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.consumer_steps import UpdateConsumer
+from etcdpilot.model.steps.steps import (
+    InstallBinaries,
+    RestartMember,
+    StartMembers,
+    Step,
+    WriteFiles,
+)
+from etcdpilot.planning.checks import proof
 from etcdpilot.workflows.plan_files import digests_of_files, require_same_files
 from tests.extent import examples
 

@@ -21,7 +21,7 @@ from etcdpilot.libs.snapshot.table_values import (
     Tables,
 )
 from etcdpilot.libs.snapshot.trailer import has_room_for_trailer
-from etcdpilot.model.restoring import Programs
+from etcdpilot.model.state.restoring import Programs
 from etcdpilot.observing.restoring import find_programs
 
 numbers = some.integers(0, 2**63 - 1)

@@ -11,17 +11,22 @@ from typing import Any
 import pytest
 
 from etcdpilot.applying.space import quota_of
-from etcdpilot.model.answers import Alarm, AlarmType, Header, MemberEntry, MemberStatus
-from etcdpilot.model.backups import interval_of
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.member_steps import MoveLeader
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.observation import EtcdObservation, Observation
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.space_steps import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
-from etcdpilot.model.steps import RestartMember, SaveSnapshot
-from etcdpilot.planning.proof import full_disk_refusals
-from etcdpilot.planning.space import MIB, Worth, defrag_plan, nospace_plan
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.observation import EtcdObservation, Observation
+from etcdpilot.model.steps.member_steps import MoveLeader
+from etcdpilot.model.steps.space_steps import (
+    CompactHistory,
+    DefragmentMember,
+    DisarmNoSpace,
+    ProveWrite,
+)
+from etcdpilot.model.steps.steps import RestartMember, SaveSnapshot
+from etcdpilot.planning.checks.proof import full_disk_refusals
+from etcdpilot.planning.commands.space import MIB, Worth, defrag_plan, nospace_plan
 from tests.unit.clusters import cluster, member, planning_input
 from tests.unit.test_plan_warnings import GOOD, MEMORY, host
 

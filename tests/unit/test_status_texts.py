@@ -16,18 +16,18 @@ from etcdpilot.console.status import status_text, suggested_commands, summary, w
 from etcdpilot.console.text import wrapped
 from etcdpilot.etcd.errors import Failure
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.answers import Header, MemberEntry
-from etcdpilot.model.cluster import HostKind, Roster, RosterEntry
-from etcdpilot.model.events import Waiting
+from etcdpilot.model.etcd.answers import Header, MemberEntry
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.health import Proof
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import Quorum
-from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.model.progress import Progress, listener, reported
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.status import Backups, MissingSchedule
-from etcdpilot.model.steps import StartMembers
+from etcdpilot.model.plans.events import Waiting
+from etcdpilot.model.reports.health import Proof
+from etcdpilot.model.reports.progress import Progress, listener, reported
+from etcdpilot.model.reports.status import Backups, MissingSchedule
+from etcdpilot.model.spec.cluster import HostKind, Roster, RosterEntry
+from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.observing.members import SILENT, membership
 from etcdpilot.observing.status import status_of
 from tests.doubles.simulated_members import simulated_status

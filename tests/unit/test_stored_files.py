@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.model.certificate_steps import CreateAuthorities, IssueOperatorCertificate
-from etcdpilot.model.release_steps import CheckStoredMembership
-from etcdpilot.model.saved_plans import plan_from_document
+from etcdpilot.model.plans.saved_plans import plan_from_document
+from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
+from etcdpilot.model.steps.release_steps import CheckStoredMembership
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LAST_BACKUP, LAST_RUNS, MACHINES
 from etcdpilot.state.restores import last_restore

@@ -284,7 +284,7 @@ NOT_ADVICE = {
     "features/confd/command.py": "version",
     "features/monitor/metrics.py": "help texts of metrics",
     "model/advice.py": "the renderer",
-    "model/saved_plans.py": "the name of the format",
+    "model/plans/saved_plans.py": "the name of the format",
     "rendering/consumer_commands.py": "scripts on the hosts of consumers",
 }
 

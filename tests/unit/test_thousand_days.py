@@ -26,16 +26,16 @@ from etcdpilot import planning
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.answers import Alarm, AlarmType, MemberEntry
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Busy, EtcdpilotError
-from etcdpilot.model.maintenance import Outcome, TaskResult
-from etcdpilot.model.member_steps import AddLearner
-from etcdpilot.model.membership import MemberState
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.steps import Step
-from etcdpilot.model.upkeep_policy import Action, AutomaticChange
-from etcdpilot.planning.starting import is_housekeeping
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.maintenance import Outcome, TaskResult
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import AddLearner
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.commands.starting import is_housekeeping
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, Identity
 from etcdpilot.state.upkeep import HISTORY

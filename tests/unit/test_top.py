@@ -17,12 +17,12 @@ from etcdpilot.features.top.command import document_of
 from etcdpilot.features.top.rates import View, view_of
 from etcdpilot.features.top.sampling import MemberSample, PrefixWrites, Sample, WriteCounter
 from etcdpilot.features.top.screen import frame
-from etcdpilot.model.events import Done, Started
-from etcdpilot.model.evidence import Histogram
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.plans import Plan, PlannedStep
-from etcdpilot.model.steps import RestartMember
+from etcdpilot.model.plans.events import Done, Started
+from etcdpilot.model.plans.plans import Plan, PlannedStep
+from etcdpilot.model.reports.evidence import Histogram
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import recorded
 from tests.unit.doctor_evidence import MIB, NOW, metrics, status

@@ -17,21 +17,21 @@ import pytest
 from etcdpilot.applying import upgrades as applying
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.cluster import Automatic, Directory, TlsMode
 from etcdpilot.model.errors import ClusterFailed, SpecError
-from etcdpilot.model.files import Text
+from etcdpilot.model.etcd.releases import RECOMMENDED
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.last_run import LastRun
 from etcdpilot.model.member_refs import earlier
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.observation import EtcdObservation, Marker, Observation
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.release_steps import CheckStoredMembership
-from etcdpilot.model.releases import RECOMMENDED
-from etcdpilot.model.steps import InstallBinaries, SaveSnapshot, StartMembers
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.cluster import Automatic, Directory, TlsMode
+from etcdpilot.model.spec.files import Text
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation, Marker, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.release_steps import CheckStoredMembership
+from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, StartMembers
 from etcdpilot.planning import plan
-from etcdpilot.planning.last_runs import files_as_they_were
+from etcdpilot.planning.checks.last_runs import files_as_they_were
 from etcdpilot.rendering.marker import marker_text, read_marker, with_last_run, without_last_run
 from etcdpilot.workflows.upgrade import complete_release, upgrades
 from tests.doubles.simulated_cluster import SimulatedCluster

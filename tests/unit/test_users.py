@@ -13,26 +13,26 @@ import pytest
 from etcdpilot.applying import users
 from etcdpilot.clusterfile.load import load
 from etcdpilot.etcd.errors import UnknownOutcome
-from etcdpilot.model.answers import Access
-from etcdpilot.model.cluster import TlsMode
-from etcdpilot.model.consumer_steps import UpdateConsumer
-from etcdpilot.model.consumers import ConsumerSpec, Program
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.answers import Access
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.logins import HostKeys, Ssh
-from etcdpilot.model.recorded_state import IssuedClient
-from etcdpilot.model.steps import Step
-from etcdpilot.model.user_steps import (
+from etcdpilot.model.spec.cluster import TlsMode
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
+from etcdpilot.model.spec.logins import HostKeys, Ssh
+from etcdpilot.model.spec.users import AuthObservation, AuthSpec, Grant, Login, RoleSpec, UserSpec
+from etcdpilot.model.state.recorded_state import IssuedClient
+from etcdpilot.model.steps.consumer_steps import UpdateConsumer
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.steps.user_steps import (
     EnableAuthentication,
     RemoveRole,
     RemoveUser,
     SaveRole,
     SaveUser,
 )
-from etcdpilot.model.users import AuthObservation, AuthSpec, Grant, Login, RoleSpec, UserSpec
-from etcdpilot.model.versions import Version
 from etcdpilot.planning import plan
-from etcdpilot.planning.users import unknown_user_refusals, with_users
+from etcdpilot.planning.converge.users import unknown_user_refusals, with_users
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulation import LineCut
 from tests.states import writing

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from etcdpilot.model.errors import ClusterFailed, LeftUnhealthy
-from etcdpilot.model.member_steps import AddLearner
-from etcdpilot.model.membership import MemberState
-from etcdpilot.planning.verdict import verdict
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import AddLearner
+from etcdpilot.planning.commands.verdict import verdict
 from etcdpilot.workflows import execute as executing
 from etcdpilot.workflows import operations
 from etcdpilot.workflows.execute import Change, Goal, execute

@@ -14,11 +14,10 @@ from typing import TYPE_CHECKING, assert_never
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.signing import kept_key, opened, seal, signer_pair
 from etcdpilot.files.pem_files import clean_pem
-from etcdpilot.model.certificate_steps import CreateAuthorities
-from etcdpilot.model.certificates import AuthoritySpec, CertificateSpec, KeyKind
-from etcdpilot.model.cluster import ClusterSpec, Profile
 from etcdpilot.model.errors import SpecError, StalePlanError
-from etcdpilot.model.files import (
+from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, KeyKind
+from etcdpilot.model.spec.cluster import ClusterSpec, Profile
+from etcdpilot.model.spec.files import (
     AuthorityBundle,
     Content,
     FileSpec,
@@ -29,9 +28,10 @@ from etcdpilot.model.files import (
     ProvidedFile,
     Text,
 )
-from etcdpilot.model.given import GivenFiles
-from etcdpilot.model.steps import WriteFiles
-from etcdpilot.model.users import ROOT
+from etcdpilot.model.spec.given import GivenFiles
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.steps.certificate_steps import CreateAuthorities
+from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.observing.recorded_state import authority as kept_authority
 from etcdpilot.observing.recorded_state import trusted
 from etcdpilot.rendering.certificate_files import client_authority

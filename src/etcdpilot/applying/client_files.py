@@ -11,9 +11,9 @@ from pathlib import Path
 
 from etcdpilot.files.permissions import find_weakness, make_directory, opened_directory
 from etcdpilot.files.writing import Owner, write_private
-from etcdpilot.model.certificates import CertificateFacts
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.recorded_state import IssuedClient
+from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.rendering.consumer_trust import certificates_of_others, known_of
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder

@@ -19,14 +19,14 @@ from etcdpilot.applying.client_files import (
     write_files,
 )
 from etcdpilot.model.advice import Command
-from etcdpilot.model.certificates import (
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.certificates import (
     CertificateFacts,
     CertificateSpec,
     KeyKind,
 )
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.recorded_state import IssuedClient
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.state.clients import issued_clients, issued_to, note_client
@@ -35,7 +35,7 @@ from etcdpilot.state.records import CLIENT_CA
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
-    from etcdpilot.model.consumer_steps import RenewClients
+    from etcdpilot.model.steps.consumer_steps import RenewClients
 
 
 def issue_client(

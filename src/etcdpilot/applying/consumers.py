@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.certificates import files_of
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command
-from etcdpilot.model.consumer_steps import UpdateConsumer
-from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec
 from etcdpilot.model.errors import HostFailed, StalePlanError
-from etcdpilot.model.files import FileToWrite, LeafCertificate
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
+from etcdpilot.model.spec.files import FileToWrite, LeafCertificate
+from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.observing.consumer_files import look_at_files, read_template
 from etcdpilot.rendering.consumer_commands import check_command, reload_command, stopped_command
 from etcdpilot.rendering.consumer_copies import copy_of, is_of_user, new_record

@@ -9,16 +9,16 @@ from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.files import FileToWrite
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.locks import Progress
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.restoring import Restore
-from etcdpilot.model.steps import Step
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.locks import Progress
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.restoring import Restore
+from etcdpilot.model.steps.steps import Step
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members import ask, membership, patience_with
 from etcdpilot.observing.recorded_state import open_connection

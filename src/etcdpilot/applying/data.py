@@ -9,7 +9,7 @@ from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.steps import FreeHosts, MoveData, MoveDataAside, RenameData
+from etcdpilot.model.steps.steps import FreeHosts, MoveData, MoveDataAside, RenameData
 from etcdpilot.state.records import KEPT_DATA, KeptData
 from etcdpilot.state.restores import note_kept
 

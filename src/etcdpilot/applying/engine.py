@@ -8,12 +8,20 @@ from contextlib import suppress
 from typing import Protocol
 
 from etcdpilot.model.errors import EtcdpilotError, LockLost
-from etcdpilot.model.events import Done, Event, Failed, PlanBecameStale, Planned, Started, Waiting
-from etcdpilot.model.locks import Progress
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.plans import Plan, PlannedStep
-from etcdpilot.model.step_facts import Trait
-from etcdpilot.model.steps import StartMembers, Step
+from etcdpilot.model.plans.events import (
+    Done,
+    Event,
+    Failed,
+    PlanBecameStale,
+    Planned,
+    Started,
+    Waiting,
+)
+from etcdpilot.model.plans.plans import Plan, PlannedStep
+from etcdpilot.model.state.locks import Progress
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.observing.clock import Clock
 
 

@@ -20,19 +20,19 @@ from etcdpilot.applying import (
     versions,
 )
 from etcdpilot.applying.context import StepContext
-from etcdpilot.model.adoption_steps import MoveIntoService
-from etcdpilot.model.certificate_steps import (
+from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.certificate_steps import (
     AdvanceCaRotation,
     CreateAuthorities,
     IssueOperatorCertificate,
 )
-from etcdpilot.model.consumer_steps import (
+from etcdpilot.model.steps.consumer_steps import (
     PauseFailover,
     RenewClients,
     ResumeFailover,
     UpdateConsumer,
 )
-from etcdpilot.model.member_steps import (
+from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
     ProbePeer,
@@ -41,20 +41,25 @@ from etcdpilot.model.member_steps import (
     StartLearner,
     UpdateMember,
 )
-from etcdpilot.model.release_steps import (
+from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckStoredMembership,
     EnableDowngrade,
     SaveRaftSnapshots,
 )
-from etcdpilot.model.restore_steps import (
+from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
     PrepareData,
     ProveRestored,
     SwitchToRestoredCluster,
 )
-from etcdpilot.model.space_steps import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
-from etcdpilot.model.steps import (
+from etcdpilot.model.steps.space_steps import (
+    CompactHistory,
+    DefragmentMember,
+    DisarmNoSpace,
+    ProveWrite,
+)
+from etcdpilot.model.steps.steps import (
     DisableService,
     EnableServices,
     FreeHosts,
@@ -70,8 +75,8 @@ from etcdpilot.model.steps import (
     StopMembers,
     WriteFiles,
 )
-from etcdpilot.model.timer_steps import StartTimers, StopTimers
-from etcdpilot.model.user_steps import (
+from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
+from etcdpilot.model.steps.user_steps import (
     DisableAuthentication,
     EnableAuthentication,
     RemoveRole,

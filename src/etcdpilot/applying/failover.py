@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.consumers import read_settings_file, until_it_works
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.consumer_steps import PauseFailover, ResumeFailover
-from etcdpilot.model.consumers import ConsumerSpec
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.rendering.consumer_commands import (
     IS_PAUSED,
     NOT_PAUSED,

@@ -12,8 +12,8 @@ from etcdpilot.applying.last_runs import last_run
 from etcdpilot.applying.rollback import keep_files
 from etcdpilot.applying.serving import replace_and_prove, served_files, working_ports
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.model.files import FileToWrite
-from etcdpilot.model.steps import WriteFiles
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.rendering.marker import with_last_run
 from etcdpilot.state.records import ISSUED
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.answers import AlarmType
-from etcdpilot.model.comparison import Effort, HashOfPresentKeys, differences
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.health import SAME_DATA, Health, Proof
+from etcdpilot.model.etcd.answers import AlarmType
+from etcdpilot.model.etcd.comparison import Effort, HashOfPresentKeys, differences
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.observation import EtcdObservation
+from etcdpilot.model.reports.health import SAME_DATA, Health, Proof
+from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.digests import Source, digests_of
 from etcdpilot.observing.members import DECIDING_SECONDS, ask
 

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.files import FileToWrite
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.rendering.certificate_files import files_owner
 from etcdpilot.rendering.marker import read_marker, with_last_run
 from etcdpilot.rendering.running import running_options

@@ -35,7 +35,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.lock import STALE_SECONDS, Lock
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, HostFailed, LockLost, NotInCharge, Refused
-from etcdpilot.model.locks import (
+from etcdpilot.model.state.locks import (
     QUESTION,
     Free,
     HeldBy,

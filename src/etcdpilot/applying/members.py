@@ -12,18 +12,18 @@ from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import NotYet, Rejected, UnknownOutcome
-from etcdpilot.model.answers import MemberEntry, MemberStatus
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.member_steps import (
+from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
     PromoteLearner,
     RemoveMember,
     UpdateMember,
 )
-from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.model.versions import Version
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members import ask, ask_only
 

@@ -19,8 +19,8 @@ from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
-from etcdpilot.model.member_steps import ProbePeer
+from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.steps.member_steps import ProbePeer
 from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.rendering.certificate_files import peer_authority, peer_certificate
 from etcdpilot.rendering.options import InitialCluster, member_options

@@ -23,18 +23,18 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.raising import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.comparison import is_quick_to_hash
-from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed, Refused
-from etcdpilot.model.health import Health
+from etcdpilot.model.etcd.comparison import is_quick_to_hash
+from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.restore_steps import (
+from etcdpilot.model.reports.health import Health
+from etcdpilot.model.state.restoring import Restore, can_bump, restore_flags
+from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
     PrepareData,
     ProveRestored,
     SwitchToRestoredCluster,
 )
-from etcdpilot.model.restoring import Restore, can_bump, restore_flags
 from etcdpilot.observing.members import ask
 from etcdpilot.state.restores import (
     delete_copies,

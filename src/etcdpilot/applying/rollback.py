@@ -18,8 +18,8 @@ from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.files import FileToWrite
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.files import FileToWrite
 
 
 async def keep_files(name: str, coming: Iterable[FileToWrite], context: StepContext) -> None:

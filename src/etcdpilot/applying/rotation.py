@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, assert_never
 from etcdpilot.applying.certificates import authority_spec, write_operator
 from etcdpilot.applying.signing import kept_key, signer_pair
 from etcdpilot.applying.trust import all_accept, all_refuse, all_show
-from etcdpilot.model.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.rotation import Rotation, RotationPhase
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.rotation import Rotation, RotationPhase
+from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.observing.recorded_state import authority, authority_beside, operator, trust_digest
 from etcdpilot.state.directory import KeptPair, LockedState
 from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES

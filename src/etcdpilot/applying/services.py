@@ -12,12 +12,12 @@ from etcdpilot.applying.waits import answers, size_on_host
 from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.model.adoption_steps import MoveIntoService
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.member_steps import StartLearner
-from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.model.steps import (
+from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.member_steps import StartLearner
+from etcdpilot.model.steps.steps import (
     DisableService,
     EnableServices,
     RestartMember,
@@ -25,7 +25,7 @@ from etcdpilot.model.steps import (
     StopAndDisable,
     StopMembers,
 )
-from etcdpilot.model.timer_steps import StartTimers, StopTimers
+from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.observing.members import ask
 from etcdpilot.rendering.schedule import script_path
 

@@ -14,8 +14,8 @@ from etcdpilot.applying.rollback import as_it_is
 from etcdpilot.applying.trust import anchors, listeners
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.files import FileToWrite
-from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.rendering.certificate_files import peer_authority
 

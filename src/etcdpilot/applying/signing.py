@@ -6,10 +6,10 @@ from pathlib import Path
 
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.given import Signer
-from etcdpilot.model.plans import Plan
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.given import Signer
 from etcdpilot.state.directory import KeptPair, LockedState, StateFolder
 from etcdpilot.state.passphrases import ca_passphrase, is_sealed
 from etcdpilot.state.records import AUTHORITIES

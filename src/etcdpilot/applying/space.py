@@ -14,13 +14,18 @@ from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.errors import Compacted, Unavailable, UnknownOutcome
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.answers import AlarmType, MemberStatus
-from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
+from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.membership import LAGGING
-from etcdpilot.model.restoring import DEFAULT_QUOTA
-from etcdpilot.model.space_steps import CompactHistory, DefragmentMember, DisarmNoSpace, ProveWrite
+from etcdpilot.model.state.membership import LAGGING
+from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.steps.space_steps import (
+    CompactHistory,
+    DefragmentMember,
+    DisarmNoSpace,
+    ProveWrite,
+)
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.evidence import quota_in_metrics
 from etcdpilot.observing.members import ask

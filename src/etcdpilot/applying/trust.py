@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.signing import opened
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.certificates import CertificateSpec
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
-from etcdpilot.model.users import ROOT
+from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.spec.certificates import CertificateSpec
+from etcdpilot.model.spec.users import ROOT
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.observing.recorded_state import authority, trusted

@@ -20,16 +20,20 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Placeholder, Remedy
-from etcdpilot.model.answers import MemberEntry, MemberStatus
-from etcdpilot.model.backups import LastBackup
-from etcdpilot.model.cluster import Directory
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
-from etcdpilot.model.release_steps import CheckStoredMembership, EnableDowngrade, SaveRaftSnapshots
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.steps import SaveSnapshot
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.cluster import Directory
+from etcdpilot.model.steps.release_steps import (
+    CheckStoredMembership,
+    EnableDowngrade,
+    SaveRaftSnapshots,
+)
+from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members import ask, ask_only
 from etcdpilot.state.last_backup import note_backup

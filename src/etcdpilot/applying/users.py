@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, assert_never
 from etcdpilot.applying.consumers import read_settings_file
 from etcdpilot.etcd.errors import Denied, NotFound, Rejected
 from etcdpilot.hosts.consumer_host import open_consumer
-from etcdpilot.model.consumers import ConsumerSpec, Program
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 from etcdpilot.model.sentences import listed, quoted
-from etcdpilot.model.user_steps import (
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
+from etcdpilot.model.spec.users import ROOT, Login, UserSpec, operator_user
+from etcdpilot.model.steps.user_steps import (
     DisableAuthentication,
     EnableAuthentication,
     RemoveRole,
@@ -27,7 +28,6 @@ from etcdpilot.model.user_steps import (
     SaveUser,
     UserStep,
 )
-from etcdpilot.model.users import ROOT, Login, UserSpec, operator_user
 from etcdpilot.rendering.consumer_commands import check_command, stopped_command
 from etcdpilot.state.users import (
     digest_of,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, Directory
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Absent, Unknown
+from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.observing.clock import Clock
 
 READS = 5  # of a log that is being written

@@ -14,13 +14,13 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.hosts.install import hash_in_advance
 from etcdpilot.hosts.interface import Binaries
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.plans import Plan, Refusal
-from etcdpilot.model.step_facts import Trait
-from etcdpilot.model.steps import InstallBinaries
-from etcdpilot.model.versions import Version
+from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import InstallBinaries
 from etcdpilot.releases.binaries import is_here, provide, provide_now, require_release
 
 if TYPE_CHECKING:

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import MemberState
-from etcdpilot.model.observation import EtcdObservation
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.causes import FoundCause, Outlook
 from etcdpilot.observing.members import ask, ask_only, membership, require_login
 from etcdpilot.observing.peer_rejection import diagnose_peer_rejection

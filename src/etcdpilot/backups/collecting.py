@@ -19,9 +19,9 @@ from etcdpilot.hosts.interface import Host
 from etcdpilot.hosts.snapshots import Listed, Receiver
 from etcdpilot.libs.snapshot.values import Expected, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
-from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.restoring import Former
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.state.restoring import Former
 
 STAMP = re.compile(r".*-(\d{8}T\d{6}Z)\.db")
 

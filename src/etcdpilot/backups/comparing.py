@@ -24,8 +24,8 @@ from etcdpilot.libs.snapshot.values import (
     Verdict,
 )
 from etcdpilot.libs.snapshot.verify import verify
-from etcdpilot.model.comparison import is_quick_to_hash
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.comparison import is_quick_to_hash
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import Client

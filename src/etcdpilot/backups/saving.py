@@ -27,7 +27,7 @@ from etcdpilot.libs.snapshot.trailer import Trailer
 from etcdpilot.libs.snapshot.values import Expected, KeysCompared, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.progress import Progress, report
+from etcdpilot.model.reports.progress import Progress, report
 from etcdpilot.observing.clock import Clock
 
 

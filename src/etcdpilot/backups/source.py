@@ -7,10 +7,10 @@ from collections.abc import Mapping
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.answers import MemberStatus
 from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import LAGGING
+from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.observing.members import denial, note_cluster, require_login
 
 ANSWER_SECONDS = 3.0

@@ -39,7 +39,7 @@ def defrag(
 ) -> None:
     """Return free space in the databases to the disks, one member at a time, the leader last. All
     members must be healthy."""
-    from etcdpilot.planning.space import Worth
+    from etcdpilot.planning.commands.space import Worth
     from etcdpilot.workflows.space import defragmentation
 
     worth = Worth(0, 0) if every else Worth(min_share / 100, min_free * MEBIBYTE)

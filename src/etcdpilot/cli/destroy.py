@@ -26,7 +26,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.destroy import Destroyed
     from etcdpilot.workflows.opening import ClusterContext
 

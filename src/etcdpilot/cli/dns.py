@@ -16,7 +16,7 @@ from etcdpilot.console.text import clean, plural
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
-    from etcdpilot.model.names import NamesObservation
+    from etcdpilot.model.reports.names import NamesObservation
 
 
 @click.group(cls=Verbs)

@@ -17,7 +17,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.opening import ClusterContext
 
 

@@ -18,7 +18,7 @@ from etcdpilot.console.invocation import (
 )
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.users import ROOT
+from etcdpilot.model.spec.users import ROOT
 from etcdpilot.releases.etcdctl import environment_for, find_etcdctl
 from etcdpilot.workflows.client_settings import find_certificate, root_password_file, with_login
 from etcdpilot.workflows.etcdctl import access, reached_through_ssh
@@ -77,7 +77,7 @@ def env(call: Invocation, consumer: str | None, kubernetes: str | None) -> None:
 
 
 def print_external(chosen: ExternalCluster, consumer: str | None) -> None:
-    from etcdpilot.model.consumers import Program
+    from etcdpilot.model.spec.consumers import Program
     from etcdpilot.rendering import consumers
 
     variables = external_environment(chosen)
@@ -95,7 +95,7 @@ def print_external(chosen: ExternalCluster, consumer: str | None) -> None:
 
 def print_parameters(chosen: SelectedCluster, consumer: str) -> None:
     """Print the program's options; as comments, what must be done first."""
-    from etcdpilot.model.consumers import Program
+    from etcdpilot.model.spec.consumers import Program
     from etcdpilot.rendering import consumers
 
     program = Program(consumer)

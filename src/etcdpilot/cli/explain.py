@@ -18,7 +18,7 @@ def explain(call: Invocation, code: str | None) -> None:
     all codes."""
 
     from etcdpilot.console import explanations
-    from etcdpilot.model.codes import EXPLANATIONS
+    from etcdpilot.model.codes.codes import EXPLANATIONS
 
     if code is None:
         found = {name: explanations.explanation_document(name) for name in EXPLANATIONS}

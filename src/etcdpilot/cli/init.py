@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from etcdpilot.model.cluster import USUAL_NAME
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import USUAL_NAME
 
 
 @click.command()
@@ -59,7 +59,7 @@ def release_for(etcd_dir: str) -> Version:
         from etcdpilot.releases.local_binaries import named
 
         return named(etcd_dir).version
-    from etcdpilot.model.releases import NEWEST
+    from etcdpilot.model.etcd.releases import NEWEST
     from etcdpilot.releases.automatic import choose_version
 
     version = choose_version()

@@ -15,7 +15,7 @@ from click.exceptions import Abort, ClickException, Exit, NoSuchOption
 from etcdpilot import __version__
 from etcdpilot.console.groups import SuggestingGroup
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.progress import Progress, listener, report
+from etcdpilot.model.reports.progress import Progress, listener, report
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

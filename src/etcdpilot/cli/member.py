@@ -25,12 +25,12 @@ from etcdpilot.console.looking import look_at_status
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, waived
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
 from etcdpilot.workflows.selected import SelectedCluster, require_records
 
 if TYPE_CHECKING:
-    from etcdpilot.model.status import Status
+    from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.execute import Change
 
 UNKNOWN = "The members of this cluster are not known here."

@@ -15,8 +15,8 @@ from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting import NoClusterFile, select_cluster
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import USUAL_NAME
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import USUAL_NAME
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.status import Status
+    from etcdpilot.model.reports.status import Status
 
 
 @click.command()

@@ -33,14 +33,14 @@ from etcdpilot.files.reading import folder_of
 from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import Directory
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.releases.local_binaries import named
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.execute import Outcome
 
 

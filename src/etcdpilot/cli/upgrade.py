@@ -22,7 +22,7 @@ def upgrade(call: Invocation, version: str, etcd_dir: str | None) -> None:
     VERSION 3.6, for example, means the newest 3.6 that etcdpilot knows. If etcd needs releases in
     between, they are installed first, each with its own plan.
     """
-    from etcdpilot.model.versions import Version
+    from etcdpilot.model.etcd.versions import Version
     from etcdpilot.workflows.upgrade import complete_release, upgrade_through, upgrades
 
     chosen = call.select_cluster()

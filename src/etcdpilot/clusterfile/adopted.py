@@ -13,11 +13,11 @@ from etcdpilot.clusterfile.managed_options import OWNED_OPTIONS
 from etcdpilot.clusterfile.write import SCHEMA_LINE, HostArgument
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, bracketed
-from etcdpilot.model.cluster import CERTIFICATE_ROLES
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.etcd_options import available
+from etcdpilot.model.etcd.etcd_options import available
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import quoted
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.cluster import CERTIFICATE_ROLES
 
 DEFAULT_TOKEN = "etcd-cluster"
 # Keys of the section `tls-files`, and the options that name these files.

@@ -12,8 +12,8 @@ from etcdpilot.clusterfile.logins import Document, absolute_path
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.sections import Flag, LocalPath, Section, SubjectPart, optional
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.model.consumers import DEFAULTS, Program
-from etcdpilot.model.users import ROOT
+from etcdpilot.model.spec.consumers import DEFAULTS, Program
+from etcdpilot.model.spec.users import ROOT
 
 Problems = Iterator[tuple[Path, str]]
 KeyText = Annotated[str, AfterValidator(fields.key_text)]

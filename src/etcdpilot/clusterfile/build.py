@@ -12,7 +12,10 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.cluster import (
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.errors import Problem
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import (
     Adopted,
     Archive,
     Automatic,
@@ -31,17 +34,14 @@ from etcdpilot.model.cluster import (
     Tls,
     Wheel,
 )
-from etcdpilot.model.codec import decode, encode
-from etcdpilot.model.errors import Problem
-from etcdpilot.model.given import GivenFiles, Signer
-from etcdpilot.model.issuers import Issuer, given_issuer, installed_issuer, own_issuer
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.given import GivenFiles, Signer
+from etcdpilot.model.spec.issuers import Issuer, given_issuer, installed_issuer, own_issuer
 
 if TYPE_CHECKING:
-    from etcdpilot.model.backups import BackupSpec
-    from etcdpilot.model.consumers import ConsumerSpec
-    from etcdpilot.model.upkeep_policy import UpkeepPolicy
-    from etcdpilot.model.users import AuthSpec
+    from etcdpilot.model.spec.backups import BackupSpec
+    from etcdpilot.model.spec.consumers import ConsumerSpec
+    from etcdpilot.model.spec.upkeep_policy import UpkeepPolicy
+    from etcdpilot.model.spec.users import AuthSpec
 
 Document = Mapping[str, Any]
 
@@ -80,7 +80,7 @@ def build(resolved: Document) -> ClusterSpec:
 def external(resolved: Document) -> ClusterSpec:
     """The specification of an external cluster. Its members are not known yet, so each endpoint is
     listed as one."""
-    from etcdpilot.model.external import external_cluster
+    from etcdpilot.model.spec.external import external_cluster
 
     access = decode(ClientAccess, resolved["access"])
     members = tuple(RosterEntry(url, (), (url,)) for url in access.endpoints)
@@ -92,7 +92,7 @@ def backup(section: Document | None) -> BackupSpec | None:
     if section is None:
         return None
     from etcdpilot.libs.snapshot.values import RetentionPolicy
-    from etcdpilot.model.backups import BackupSpec, OnMembers
+    from etcdpilot.model.spec.backups import BackupSpec, OnMembers
 
     return BackupSpec(
         store=section["store"],
@@ -108,8 +108,8 @@ def backup(section: Document | None) -> BackupSpec | None:
 def upkeep(section: Document | None) -> UpkeepPolicy | None:
     if section is None:
         return None
-    from etcdpilot.model.notices import NotifySpec
-    from etcdpilot.model.upkeep_policy import Action, UpkeepPolicy
+    from etcdpilot.model.spec.notices import NotifySpec
+    from etcdpilot.model.spec.upkeep_policy import Action, UpkeepPolicy
 
     return UpkeepPolicy(
         automatic=frozenset(Action(each) for each in section["automatic"]),
@@ -124,7 +124,7 @@ def upkeep(section: Document | None) -> UpkeepPolicy | None:
 def consumers(said: list[Document]) -> tuple[ConsumerSpec, ...]:
     if not said:
         return ()
-    from etcdpilot.model.consumers import ConsumerSpec
+    from etcdpilot.model.spec.consumers import ConsumerSpec
 
     return tuple(decode(ConsumerSpec, each) for each in said)
 
@@ -132,8 +132,8 @@ def consumers(said: list[Document]) -> tuple[ConsumerSpec, ...]:
 def auth(section: Document | None) -> AuthSpec | None:
     if section is None:
         return None
-    from etcdpilot.model.answers import Access
-    from etcdpilot.model.users import AuthSpec, Grant, Login, RoleSpec, UserSpec
+    from etcdpilot.model.etcd.answers import Access
+    from etcdpilot.model.spec.users import AuthSpec, Grant, Login, RoleSpec, UserSpec
 
     roles = (
         RoleSpec(

@@ -14,7 +14,7 @@ from etcdpilot.clusterfile.managed_options import why_setting_is_owned
 from etcdpilot.clusterfile.member_checks import check_member, check_members_differ
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.upkeep import check_upkeep
-from etcdpilot.model.releases import NEWEST
+from etcdpilot.model.etcd.releases import NEWEST
 
 
 def check(

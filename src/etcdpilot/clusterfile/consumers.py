@@ -23,7 +23,7 @@ from etcdpilot.clusterfile.sections import (
     Unit,
     optional,
 )
-from etcdpilot.model.consumers import DEFAULTS, Program
+from etcdpilot.model.spec.consumers import DEFAULTS, Program
 
 PATRONI = Program.PATRONI.value
 CommandLine = Annotated[str, AfterValidator(fields.command_line)]

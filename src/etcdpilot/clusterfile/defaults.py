@@ -1,7 +1,7 @@
 """Adds all defaults to the content of a cluster file.
 
-The result is a plain document with the field names of `model/cluster.py`, which can be cached as
-JSON.
+The result is a plain document with the field names of `model/spec/cluster.py`, which can be cached
+as JSON.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from etcdpilot.clusterfile.logins import absolute_path as absolute_path
 from etcdpilot.clusterfile.logins import fill_ssh
 from etcdpilot.clusterfile.upkeep import fill_upkeep
 from etcdpilot.model.addresses import bracketed, is_address
-from etcdpilot.model.cluster import UNREAD_ADDRESS
-from etcdpilot.model.given import requested_files
+from etcdpilot.model.spec.cluster import UNREAD_ADDRESS
+from etcdpilot.model.spec.given import requested_files
 
 Document = dict[str, Any]
 

@@ -33,10 +33,10 @@ from etcdpilot.libs.yaml_text import (
 )
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd_options import translated
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.etcd_options import translated
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import MemberSpec
 
 RELEASE = re.compile(r"\d+\.\d+\.\d+")
 

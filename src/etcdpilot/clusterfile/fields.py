@@ -16,8 +16,8 @@ from datetime import timedelta
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import mention
-from etcdpilot.model.backups import interval_of
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.backups import interval_of
 
 NAME = re.compile(r"[a-z0-9]([a-z0-9._-]{0,61}[a-z0-9])?")
 LABEL = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?")

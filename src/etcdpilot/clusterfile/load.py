@@ -28,8 +28,8 @@ from etcdpilot.clusterfile.yamltree import NotYaml, YamlTree, read_tree
 from etcdpilot.files.reading import folder_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError
-from etcdpilot.model.releases import warnings_when_building
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.releases import warnings_when_building
+from etcdpilot.model.etcd.versions import Version
 
 SCHEMA_HINT = (
     Command("schema")

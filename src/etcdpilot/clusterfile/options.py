@@ -8,9 +8,9 @@ from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.defaults import Document
 from etcdpilot.clusterfile.managed_options import why_option_is_owned
 from etcdpilot.clusterfile.report import Path, Report
-from etcdpilot.model.etcd_options import option, why_unavailable
-from etcdpilot.model.etcd_values import check_together, check_value
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.etcd_options import option, why_unavailable
+from etcdpilot.model.etcd.etcd_values import check_together, check_value
+from etcdpilot.model.etcd.versions import Version
 
 Options = dict[str, str]
 

@@ -10,7 +10,7 @@ from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.logins import Document, absolute_path
 from etcdpilot.clusterfile.report import Report
 from etcdpilot.clusterfile.sections import Count, Duration, Host, LocalPath, Section, optional
-from etcdpilot.model.upkeep_policy import TimeWindow, UpkeepPolicy
+from etcdpilot.model.spec.upkeep_policy import TimeWindow, UpkeepPolicy
 
 ActionWord = Literal["certificates", "defragment", "nospace", "learners", "replace"]
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from etcdpilot.clusterfile.defaults import Document
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.cluster import UNREAD_ADDRESS
+from etcdpilot.model.spec.cluster import UNREAD_ADDRESS
 
 EVERY_ADDRESS = ("0.0.0.0", "::")
 

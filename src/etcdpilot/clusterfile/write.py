@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.libs.yaml_words import plain_or_quoted
-from etcdpilot.model.cluster import USUAL_NAME
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import USUAL_NAME
 
 SCHEMA_LINE = """\
 # For help in your editor: etcdpilot schema > etcdpilot.schema.json

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.saving import Saved
     from etcdpilot.libs.snapshot.bbolt import BoltFile
-    from etcdpilot.planning.retention import Kept
+    from etcdpilot.planning.commands.retention import Kept
 
 SIGNS = {
     ChangeKind.ADDED: "+",

@@ -13,11 +13,11 @@ from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.text import clean, columns, mark, marked, more_about
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
-from etcdpilot.model.certificate_rows import CertificateReport, CertificateRow
-from etcdpilot.model.certificates import name_text
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.rotation import RotationPhase
+from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.spec.certificates import name_text
+from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.state.directory import StateFolder
 
 # Asked before the next phase begins.

@@ -12,8 +12,8 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Question, Terminal, confirm_steps, require_named_removals
 from etcdpilot.console.endpoints import ExternalCluster, execute_on
 from etcdpilot.console.invocation import Format, Invocation
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.steps import SaveSnapshot
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:

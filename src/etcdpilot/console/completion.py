@@ -36,7 +36,7 @@ def complete_backups(
 
 
 def complete_codes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    from etcdpilot.model.codes import EXPLANATIONS
+    from etcdpilot.model.codes.codes import EXPLANATIONS
 
     return [name for name in EXPLANATIONS if name.startswith(incomplete.upper())]
 

@@ -15,8 +15,8 @@ from etcdpilot.console.documents import finding_document, line
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, mark, more_about, plural, wrapped
 from etcdpilot.model.advice import Remedy, rendered
-from etcdpilot.model.diagnosis import Diagnosis
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.selection import Selection
 
 COLOURS = {

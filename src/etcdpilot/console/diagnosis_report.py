@@ -17,10 +17,10 @@ from etcdpilot.console.text import clean, size
 from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Advice, Command, Part, Remedy
-from etcdpilot.model.diagnosis import Diagnosis
-from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 
 HEADS = ("Member", "State", "Version", "Database", "In use", "Revision", "Client URL")
 STYLE = """

@@ -20,8 +20,8 @@ from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.workflows.asking import ask_in_own_thread
 
 if TYPE_CHECKING:
-    from etcdpilot.model.events import Event
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.events import Event
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.opening import ClusterContext
 
 # Returns if the user agrees, and raises Refused otherwise.

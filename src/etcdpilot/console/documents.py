@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.model.advice import Remedy, remedy_fields, rendered
 from etcdpilot.model.codec import encode
-from etcdpilot.model.membership import Membership
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.state.membership import Membership
 
 if TYPE_CHECKING:  # most commands that import this module need neither plans nor steps
-    from etcdpilot.model.events import Event
     from etcdpilot.model.findings import Finding
-    from etcdpilot.model.health import Health
-    from etcdpilot.model.membership import Quorum
-    from etcdpilot.model.plans import Plan
-    from etcdpilot.model.status import Backups, MemberRow, Status
-    from etcdpilot.model.steps import Step
+    from etcdpilot.model.plans.events import Event
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.health import Health
+    from etcdpilot.model.reports.status import Backups, MemberRow, Status
+    from etcdpilot.model.state.membership import Quorum
+    from etcdpilot.model.steps.steps import Step
 
 
 def dump(document: object) -> str:

@@ -22,14 +22,14 @@ from etcdpilot.console.selecting import (
 )
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClientAccess
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.execute import Change, Dialog, Outcome
     from etcdpilot.workflows.opening import ClusterContext
 

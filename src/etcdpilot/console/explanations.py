@@ -7,7 +7,7 @@ import click
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import columns, terminal_width
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes import EXPLANATIONS, PROMISES
+from etcdpilot.model.codes.codes import EXPLANATIONS, PROMISES
 from etcdpilot.model.errors import SpecError
 
 

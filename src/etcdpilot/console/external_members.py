@@ -8,7 +8,7 @@ from etcdpilot.console.status import summary
 from etcdpilot.libs.identifiers import plain_hex
 
 if TYPE_CHECKING:
-    from etcdpilot.model.status import MemberRow, Status
+    from etcdpilot.model.reports.status import MemberRow, Status
 
 
 def added_text(name: str, status: Status, steps: int) -> str:

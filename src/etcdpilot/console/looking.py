@@ -12,9 +12,9 @@ from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.diagnosis import Diagnosis
-    from etcdpilot.model.health import Health
-    from etcdpilot.model.status import Status
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.health import Health
+    from etcdpilot.model.reports.status import Status
 
 
 # The argument is the previous diagnosis.
@@ -67,7 +67,7 @@ def find_diagnosis(
     file: str | None, state: str | None, external: ExternalCluster, *, compare_data: bool = False
 ) -> Look:
     """The function that examines the cluster. The password is asked for once, even with --watch."""
-    from etcdpilot.model.comparison import Effort
+    from etcdpilot.model.etcd.comparison import Effort
 
     effort = Effort.COMPLETE if compare_data else None
     chosen = choose_cluster(file, state, external)

@@ -12,8 +12,8 @@ from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.text import clean, indented, mark, plural, wrapped
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
-from etcdpilot.model.health import Health
-from etcdpilot.model.maintenance import (
+from etcdpilot.model.reports.health import Health
+from etcdpilot.model.reports.maintenance import (
     EVERY_RUN,
     Outcome,
     Task,
@@ -21,8 +21,8 @@ from etcdpilot.model.maintenance import (
     Trouble,
     UpkeepRecord,
 )
-from etcdpilot.model.upkeep_policy import Proposal
-from etcdpilot.planning.maintenance import next_time
+from etcdpilot.model.spec.upkeep_policy import Proposal
+from etcdpilot.planning.commands.maintenance import next_time
 
 WIDTH = max(len(task.value) for task in Task)
 

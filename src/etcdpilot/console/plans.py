@@ -25,17 +25,25 @@ from etcdpilot.console.text import (
     wrapped,
 )
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.events import Done, Event, Failed, PlanBecameStale, Planned, Started, Waiting
-from etcdpilot.model.membership import MemberState
-from etcdpilot.model.plans import FileChange, Plan, Refusal
-from etcdpilot.model.progress import report
+from etcdpilot.model.etcd.v2_api import ENABLE_V2
+from etcdpilot.model.plans.events import (
+    Done,
+    Event,
+    Failed,
+    PlanBecameStale,
+    Planned,
+    Started,
+    Waiting,
+)
+from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
+from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.steps import FreeHosts, Step, WriteFiles
-from etcdpilot.model.v2_api import ENABLE_V2
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.steps import FreeHosts, Step, WriteFiles
 
 if TYPE_CHECKING:
-    from etcdpilot.model.etcd_option_table import Option
+    from etcdpilot.model.etcd.etcd_option_table import Option
 
 
 def plan_text(plan: Plan, *, details: bool = False) -> str:
@@ -108,7 +116,7 @@ def shown_reasons(plan: Plan) -> Iterator[str]:
 
 def option_changes(changes: tuple[FileChange, ...]) -> list[str]:
     """What the user has changed in etcd's options: `quota-backend-bytes: 2 GiB → 4 GiB`."""
-    from etcdpilot.model.etcd_options import option
+    from etcdpilot.model.etcd.etcd_options import option
 
     found: dict[str, list[str]] = {}
     for change in changes:
@@ -136,8 +144,8 @@ OPTION_LINE = re.compile(
 
 
 def option_value(known: Option, value: str | None) -> str:
-    from etcdpilot.model.etcd_option_table import OptionKind
-    from etcdpilot.model.restoring import DEFAULT_QUOTA
+    from etcdpilot.model.etcd.etcd_option_table import OptionKind
+    from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 
     if value is None and known.name != ENABLE_V2:  # its default depends on the release
         value = known.default

@@ -14,7 +14,7 @@ import click
 
 from etcdpilot.console.errors import wants_json
 from etcdpilot.console.text import clean, size
-from etcdpilot.model.progress import Progress
+from etcdpilot.model.reports.progress import Progress
 
 if TYPE_CHECKING:
     from rich.progress import Progress as Bars

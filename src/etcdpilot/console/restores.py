@@ -11,12 +11,12 @@ from etcdpilot.console.dialog import Question, confirm, confirm_name
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.restore_steps import PrepareData
+from etcdpilot.model.steps.restore_steps import PrepareData
 
 if TYPE_CHECKING:
-    from etcdpilot.model.cluster import ClusterSpec
-    from etcdpilot.model.plans import Plan
-    from etcdpilot.model.restoring import Restore
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.restoring import Restore
     from etcdpilot.workflows.opening import ClusterContext
 
 

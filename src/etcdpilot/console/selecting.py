@@ -14,10 +14,10 @@ from etcdpilot.console.advice import select
 from etcdpilot.files.permissions import user_name
 from etcdpilot.files.reading import folder_of
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Problem, SpecError
-from etcdpilot.model.interfaces import with_addresses
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.interfaces import with_addresses
 from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.records import ADDRESSES, IDENTITY
 from etcdpilot.workflows.selected import SelectedCluster

@@ -8,13 +8,13 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, mark, marked, size, wrapped
 from etcdpilot.diagnosing import returned
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.health import Health
-from etcdpilot.model.learners import without_learners
-from etcdpilot.model.membership import MemberState, Quorum
+from etcdpilot.model.etcd.learners import without_learners
+from etcdpilot.model.reports.health import Health
+from etcdpilot.model.reports.status import Backups, MemberRow, Status
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.status import Backups, MemberRow, Status
-from etcdpilot.model.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.state.membership import MemberState, Quorum
 
 
 def quorum_text(quorum: Quorum) -> str:

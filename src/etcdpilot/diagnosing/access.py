@@ -8,10 +8,10 @@ from urllib.parse import urlsplit
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, statuses_of
 from etcdpilot.diagnosing.membership import is_local
 from etcdpilot.diagnosing.options import is_on, options_of
-from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.observation import LoginRefused
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.observation import LoginRefused
 
 
 def open_to_every_client(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.answers import MemberStatus
-from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
+from etcdpilot.model.etcd.answers import MemberStatus
+from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.handshakes import HandshakeOutcome
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.learners import without_learners
-from etcdpilot.model.membership import Quorum
-from etcdpilot.model.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
+from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.state.membership import Quorum
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
-    from etcdpilot.model.plans import Refusal
+    from etcdpilot.model.plans.plans import Refusal
 
 CLUSTER = "cluster"  # where a finding is that concerns no single member
 

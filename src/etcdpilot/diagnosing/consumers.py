@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 from etcdpilot.diagnosing.cluster_state import members_of
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.model.addresses import is_own_machine
-from etcdpilot.model.answers import AlarmType
-from etcdpilot.model.evidence import ClusterEvidence
+from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed, quoted
 
 

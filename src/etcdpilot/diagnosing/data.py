@@ -24,13 +24,13 @@ from etcdpilot.diagnosing.thresholds import (
 )
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
-from etcdpilot.model.answers import Alarm, AlarmType, MemberStatus
-from etcdpilot.model.comparison import Digest, differences
-from etcdpilot.model.evidence import ClusterEvidence
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
+from etcdpilot.model.etcd.comparison import Digest, differences
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.restoring import DEFAULT_QUOTA
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 
 
 def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:

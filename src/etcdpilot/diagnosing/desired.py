@@ -17,10 +17,10 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
-from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.steps import StartMembers
+from etcdpilot.model.steps.steps import StartMembers
 
 # Promises that a plan breaks only because something else is wrong.
 FOLLOWING = ("I2", "I5", "I7", "I8", "I9", "I18", "I22")

@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.comparison import TOO_LARGE
-from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
 
 

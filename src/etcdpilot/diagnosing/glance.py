@@ -6,11 +6,11 @@ from datetime import datetime
 
 from etcdpilot.diagnosing import data, identity, membership, returned
 from etcdpilot.diagnosing.cluster_state import with_workable_advice
-from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.model.status import MemberRow, Status
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.status import MemberRow, Status
+from etcdpilot.model.state.observation import EtcdObservation
 
 RULES = (
     returned.returned_members,

@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, size, statuses_of
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command
-from etcdpilot.model.etcd_options import env_name, nearest, option
-from etcdpilot.model.evidence import ClusterEvidence
+from etcdpilot.model.etcd.etcd_options import env_name, nearest, option
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.observation import HostObservation
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.versions import Version
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.rendering.running import NOT_OPTIONS, PREFIX
 
 MEMORY = (Severity.CRITICAL, "It is in memory: after a restart of the machine the data is gone.")

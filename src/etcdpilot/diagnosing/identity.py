@@ -19,9 +19,9 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.membership import reason, why_down
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 
 

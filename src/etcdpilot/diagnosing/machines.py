@@ -12,11 +12,11 @@ from etcdpilot.diagnosing.thresholds import (
 )
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.hardware import RECOMMENDED, Load, shortcomings
-from etcdpilot.model.host_checks import HostCheck, Link, percentile
-from etcdpilot.model.plans import Refusal
-from etcdpilot.model.restoring import DEFAULT_QUOTA
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.reports.hardware import RECOMMENDED, Load, shortcomings
+from etcdpilot.model.reports.host_checks import HostCheck, Link, percentile
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 
 VERY_SLOW_SYNC = 0.100  # from here on members miss heartbeats
 

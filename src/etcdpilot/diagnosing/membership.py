@@ -25,9 +25,9 @@ from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.unreachable import (
     SILENT,
@@ -35,7 +35,7 @@ from etcdpilot.model.unreachable import (
 )
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
-    from etcdpilot.model.plans import Refusal
+    from etcdpilot.model.plans.plans import Refusal
 
 
 def down(evidence: ClusterEvidence) -> Iterator[Finding]:

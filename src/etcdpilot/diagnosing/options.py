@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, statuses_of
 from etcdpilot.diagnosing.hosts import looked_at
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
-from etcdpilot.model.evidence import ClusterEvidence
+from etcdpilot.model.etcd.v2_api import ENABLE_V2, serves_v2
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import quoted
-from etcdpilot.model.v2_api import ENABLE_V2, serves_v2
-from etcdpilot.model.versions import Version
 from etcdpilot.rendering.running import flag_options, running_options
 
 REMOVE = "Remove the option from the service or manifest of the member, then restart the member."

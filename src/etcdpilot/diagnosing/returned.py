@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.member_refs import MemberRole, role_of
-from etcdpilot.model.returned import BEFORE
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.returned import BEFORE
 
 RULE = "CLU-027"
 

@@ -18,8 +18,8 @@ from etcdpilot.diagnosing import (
     versions,
 )
 from etcdpilot.diagnosing.cluster_state import with_workable_advice
-from etcdpilot.model.evidence import ClusterEvidence
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.evidence import ClusterEvidence
 
 Rule = Callable[[ClusterEvidence], Iterator[Finding]]
 

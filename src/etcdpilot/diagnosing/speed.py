@@ -27,9 +27,9 @@ from etcdpilot.diagnosing.thresholds import (
 )
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
-from etcdpilot.model.evidence import ClusterEvidence, Histogram, MemberMetrics
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence, Histogram, MemberMetrics
 from etcdpilot.model.sentences import listed
 
 ONE_IN_A_HUNDRED = 0.99

@@ -14,11 +14,11 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.thresholds import UNFINISHED_UPGRADE
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.evidence import ClusterEvidence
+from etcdpilot.model.etcd.releases import ENDED, KNOWN_BAD, OLDEST_LINE, RECOMMENDED, flaws_of
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.releases import ENDED, KNOWN_BAD, OLDEST_LINE, RECOMMENDED, flaws_of
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.versions import Version
 
 
 def versions_of(evidence: ClusterEvidence) -> dict[Version, list[str]]:

@@ -6,7 +6,7 @@ from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.local import LocalDriver
 from etcdpilot.drivers.systemd import SystemdDriver
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, not_managed
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.spec.cluster import ClusterSpec, HostKind
 
 
 def driver_of(wanted: ClusterSpec, name: str, hosts: ClusterHosts) -> Driver:

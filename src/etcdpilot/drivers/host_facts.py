@@ -9,9 +9,11 @@ from collections.abc import Iterable
 from etcdpilot.hosts.interface import HostFacts, HostQuery
 from etcdpilot.hosts.wal import owner
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.certificates import CertificateFacts
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.files import (
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import (
     Content,
     FileObservation,
     FileSpec,
@@ -20,9 +22,7 @@ from etcdpilot.model.files import (
     ProvidedFile,
     Text,
 )
-from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.observation import HostObservation, InstalledEtcd, Marker
-from etcdpilot.model.versions import Version
+from etcdpilot.model.state.observation import HostObservation, InstalledEtcd, Marker
 from etcdpilot.rendering.marker import read_marker
 
 VERSION = re.compile(r"\d+\.\d+\.\d+\S*")

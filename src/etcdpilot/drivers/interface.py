@@ -13,11 +13,11 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.files import FileSpec, FileToWrite
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.observation import HostObservation
-from etcdpilot.model.restoring import RestoreSource
+from etcdpilot.model.spec.files import FileSpec, FileToWrite
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.restoring import RestoreSource
 
 
 class Driver(ABC):

@@ -14,11 +14,11 @@ from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.listening import listening_here
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.files import FileSpec
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.observation import HostObservation
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.releases.local_binaries import version_of
 from etcdpilot.rendering.local_script import programs_in, script_path
 

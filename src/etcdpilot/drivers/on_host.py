@@ -15,11 +15,11 @@ from etcdpilot.hosts.freeing import Installation
 from etcdpilot.hosts.interface import Host, HostQuery, Restoration
 from etcdpilot.hosts.listening import Trial
 from etcdpilot.hosts.v2_store import FOUND, MISSING, NONE
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.files import FileSpec, FileToWrite
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.observation import HostObservation
-from etcdpilot.model.restoring import RestoreSource
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import FileSpec, FileToWrite
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.restoring import RestoreSource
 from etcdpilot.rendering.running import running_options
 from etcdpilot.rendering.schedule import timer_unit
 

@@ -9,8 +9,8 @@ from dataclasses import replace
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import listening, v2_store
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.files import FileToWrite
-from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.rendering.unit import unit_path
 
 # $1 a directory.

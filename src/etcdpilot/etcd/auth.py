@@ -8,7 +8,7 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import methods, reading
 from etcdpilot.etcd.calls import Part
 from etcdpilot.etcd.keys import key_range
-from etcdpilot.model.answers import Access, AuthStatus, Permission
+from etcdpilot.model.etcd.answers import Access, AuthStatus, Permission
 
 PERMISSION_TYPES = {
     Access.READ: pb.Permission.READ,

@@ -20,7 +20,7 @@ from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.txn import Get, If, Put, SortBy
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.answers import RangeResult
+from etcdpilot.model.etcd.answers import RangeResult
 
 PAUSE = 0.2
 

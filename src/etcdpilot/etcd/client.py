@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.leases import Leases
     from etcdpilot.etcd.maintenance import Maintenance
     from etcdpilot.etcd.watch import Watcher
-    from etcdpilot.model.answers import WatchEvent, WatchProgress
+    from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
 TIMEOUT_SECONDS = 5.0
 

@@ -16,7 +16,7 @@ from etcdpilot.etcd.methods import (
     MEMBER_REMOVE,
     MEMBER_UPDATE,
 )
-from etcdpilot.model.answers import MemberAdded, MemberList
+from etcdpilot.model.etcd.answers import MemberAdded, MemberList
 
 
 class Cluster(Part):

@@ -13,7 +13,7 @@ from etcdpilot.etcd.errors import Compacted, EtcdError
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.watch import Watcher
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.answers import EventType, WatchEvent
+from etcdpilot.model.etcd.answers import EventType, WatchEvent
 
 PAUSE = 0.2
 

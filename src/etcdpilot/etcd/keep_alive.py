@@ -23,7 +23,7 @@ from etcdpilot.etcd.connections import Connection
 from etcdpilot.etcd.errors import EtcdError, Failure
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure
 from etcdpilot.etcd.methods import LEASE_KEEP_ALIVE
-from etcdpilot.model.answers import Lease
+from etcdpilot.model.etcd.answers import Lease
 
 PAUSE = 0.1
 REVOKE_SECONDS = 2.0

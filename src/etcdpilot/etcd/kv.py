@@ -23,7 +23,7 @@ from etcdpilot.etcd.txn import (
     set_order,
 )
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.answers import DeleteResult, Header, PutResult, RangeResult, TxnResult
+from etcdpilot.model.etcd.answers import DeleteResult, Header, PutResult, RangeResult, TxnResult
 
 
 class Kv(Part):

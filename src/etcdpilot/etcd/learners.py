@@ -12,7 +12,7 @@ from etcdpilot.etcd.errors import EtcdError, Unsupported
 from etcdpilot.etcd.joined_members import LIMIT_SECONDS, endpoints_of
 from etcdpilot.etcd.methods import MEMBER_ADD, MEMBER_LIST_LOCAL, MEMBER_REMOVE, STATUS
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.learners import ADDS_A_VOTER, without_learners
+from etcdpilot.model.etcd.learners import ADDS_A_VOTER, without_learners
 
 UPGRADE = "Upgrade all members to etcd 3.4 or newer, then add the member."
 

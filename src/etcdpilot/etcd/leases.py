@@ -7,7 +7,7 @@ from etcdpilot.etcd.calls import Part
 from etcdpilot.etcd.keep_alive import KeptLease
 from etcdpilot.etcd.keys import HasLeaseId, lease_id
 from etcdpilot.etcd.methods import LEASE_GRANT, LEASE_LEASES, LEASE_REVOKE, LEASE_TIME_TO_LIVE
-from etcdpilot.model.answers import Lease, LeaseTimeToLive
+from etcdpilot.model.etcd.answers import Lease, LeaseTimeToLive
 
 
 def one_lease(lease: int | HasLeaseId | None, by_id: int | None) -> int:

@@ -22,7 +22,7 @@ from etcdpilot.etcd.methods import (
     MOVE_LEADER,
     STATUS,
 )
-from etcdpilot.model.answers import Alarm, AlarmType, HashOfKeys, Header, MemberStatus
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header, MemberStatus
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.snapshots import SnapshotStream

@@ -10,7 +10,7 @@ from __future__ import annotations
 from itertools import takewhile
 
 from etcdpilot.etcd.keys import END_OF_KEYS, prefix_end
-from etcdpilot.model.answers import RangeResult
+from etcdpilot.model.etcd.answers import RangeResult
 
 # A page has about this many bytes. The first one is small and the next ones grow in steps, because
 # the size of the values is not known before they are read.

@@ -1,5 +1,5 @@
-"""Converts etcd's protobuf messages into the values of model/answers.py. Only this package uses the
-messages."""
+"""Converts etcd's protobuf messages into the values of model/etcd/answers.py. Only this package
+uses the messages."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model import answers
+from etcdpilot.model.etcd import answers
 
 
 def header(message: pb.Header) -> answers.Header:

@@ -29,7 +29,7 @@ from etcdpilot.etcd.leases import Leases
 from etcdpilot.etcd.maintenance import Maintenance
 from etcdpilot.etcd.watch import Item, Watcher
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.answers import WatchEvent
+from etcdpilot.model.etcd.answers import WatchEvent
 
 Wrapped = TypeVar("Wrapped")
 Result = TypeVar("Result")

@@ -25,7 +25,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Compacted, EtcdError, Failure, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
 from etcdpilot.etcd.methods import WATCH
-from etcdpilot.model.answers import WatchEvent, WatchProgress
+from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
 # If this many answers wait for the consumer, the watch stops reading. An answer has at most one and
 # a half megabytes.

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.cluster import ClusterSpec, HostKind, MemberSpec
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import earlier
+from etcdpilot.model.spec.cluster import ClusterSpec, HostKind, MemberSpec
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.interface import Host

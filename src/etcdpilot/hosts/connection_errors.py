@@ -11,7 +11,7 @@ from etcdpilot.hosts.host_keys import KeyChanged
 from etcdpilot.hosts.login import CONNECT_SECONDS, PASSPHRASE, SshLogin
 from etcdpilot.model.advice import Advice, Command, mention
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.locks import printable
+from etcdpilot.model.state.locks import printable
 
 REACHING = (OSError, TimeoutError, asyncssh.Error, asyncssh.KeyImportError, KeyChanged, ValueError)
 

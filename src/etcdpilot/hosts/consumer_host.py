@@ -13,9 +13,9 @@ from typing import Protocol
 from etcdpilot.hosts.quoting import command
 from etcdpilot.hosts.write import GO_TO, SUFFIX
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.consumers import SYSTEM_BUNDLES, ConsumerSpec
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.files import FileObservation, FileToWrite
+from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES, ConsumerSpec
+from etcdpilot.model.spec.files import FileObservation, FileToWrite
 
 LOOK_SECONDS = 30.0
 OWN = "ETCDPILOT_"  # variables that may be passphrases, which no other program gets

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from etcdpilot.hosts.wal import HEAD, is_blank, owner
-from etcdpilot.model.observation import DataObservation
+from etcdpilot.model.state.observation import DataObservation
 
 INDEXED = re.compile(r"[0-9a-f]{16}-([0-9a-f]{16})\.(?:wal|snap)")
 

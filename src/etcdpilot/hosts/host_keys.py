@@ -10,7 +10,7 @@ from pathlib import Path
 import asyncssh
 
 from etcdpilot.files.permissions import require_trusted
-from etcdpilot.model.cluster import HostKeys
+from etcdpilot.model.spec.cluster import HostKeys
 
 DEFAULT_FILE = Path("~/.ssh/known_hosts")
 SYSTEM_FILE = Path("/etc/ssh/ssh_known_hosts")

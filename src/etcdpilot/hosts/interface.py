@@ -14,9 +14,9 @@ from etcdpilot.hosts.freeing import Installation
 from etcdpilot.hosts.lock import Lock
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.files import FileObservation, FileToWrite
-from etcdpilot.model.locks import LockState
-from etcdpilot.model.observation import DataObservation, Machine, Process, ServiceObservation
+from etcdpilot.model.spec.files import FileObservation, FileToWrite
+from etcdpilot.model.state.locks import LockState
+from etcdpilot.model.state.observation import DataObservation, Machine, Process, ServiceObservation
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,9 +37,9 @@ from etcdpilot.hosts.processes import (
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed, Refused
-from etcdpilot.model.files import FileObservation, FileToWrite
-from etcdpilot.model.locks import HeldBy, Holder, LockState, Ours, Superseded, is_superseded
-from etcdpilot.model.observation import Machine, Process, ServiceObservation
+from etcdpilot.model.spec.files import FileObservation, FileToWrite
+from etcdpilot.model.state.locks import HeldBy, Holder, LockState, Ours, Superseded, is_superseded
+from etcdpilot.model.state.observation import Machine, Process, ServiceObservation
 from etcdpilot.releases.local_binaries import PROCESSOR
 
 STOP_SECONDS = 10.0

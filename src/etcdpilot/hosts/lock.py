@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from etcdpilot.model.locks import (
+from etcdpilot.model.state.locks import (
     Free,
     HeldBy,
     Holder,

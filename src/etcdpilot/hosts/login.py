@@ -14,7 +14,7 @@ import asyncssh
 
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.hosts.host_keys import DEFAULT_FILE, SYSTEM_FILE, KeyChanged, Trust, known_hosts
-from etcdpilot.model.cluster import HostKeys, Ssh
+from etcdpilot.model.spec.cluster import HostKeys, Ssh
 
 CONNECT_SECONDS = 15
 # A host that does not answer three messages, five seconds apart, counts as disconnected.

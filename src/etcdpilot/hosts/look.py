@@ -16,9 +16,9 @@ from etcdpilot.hosts.interface import HostFacts, HostQuery
 from etcdpilot.hosts.inventory import CONFIGURATION, DESCRIBE, FIND, POD_PROCESS, PROPERTIES
 from etcdpilot.hosts.processes import started
 from etcdpilot.model.addresses import is_address
-from etcdpilot.model.files import FileObservation
-from etcdpilot.model.locks import printable
-from etcdpilot.model.observation import DataObservation, Machine, Process, ServiceObservation
+from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.state.locks import printable
+from etcdpilot.model.state.observation import DataObservation, Machine, Process, ServiceObservation
 from etcdpilot.releases.local_binaries import ARCHITECTURES
 
 # $1 unit, or the manifest of a static pod, $2 etcd, $3 data, $4 ports in hex, $5 numbers of the

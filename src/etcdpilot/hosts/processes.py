@@ -16,7 +16,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from etcdpilot.files.permissions import trusted_users
-from etcdpilot.model.observation import Process
+from etcdpilot.model.state.observation import Process
 
 PROC = Path("/proc")
 

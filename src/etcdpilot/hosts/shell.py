@@ -15,7 +15,7 @@ from etcdpilot.hosts.login import SshLogin, log_in
 from etcdpilot.hosts.preopened_shell import PreopenedShell, Process, script_line, waiting_shell
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, LockLost
-from etcdpilot.model.locks import printable
+from etcdpilot.model.state.locks import printable
 
 CHANNELS = 7  # and one waiting shell; sshd's MaxSessions is 10 by default
 CHANNEL_SECONDS = 5.0

@@ -20,11 +20,11 @@ from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.programs import REQUIRE
 from etcdpilot.hosts.shell import Shell
 from etcdpilot.hosts.survey import SURVEY, FoundEtcd, found_etcds
-from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.files import FileToWrite
-from etcdpilot.model.locks import LockState
-from etcdpilot.model.progress import Progress, reported
+from etcdpilot.model.reports.progress import Progress, reported
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.locks import LockState
 
 LOOK_SECONDS = 30.0
 RELEASE_SECONDS = 5.0  # a lock that cannot be released expires by itself

@@ -8,8 +8,8 @@ import posixpath
 from etcdpilot.hosts import look
 from etcdpilot.hosts.inventory import CONFIGURATION, PROCESSES
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.locks import printable
-from etcdpilot.model.observation import Process
+from etcdpilot.model.state.locks import printable
+from etcdpilot.model.state.observation import Process
 
 
 @dataclass(frozen=True, slots=True)

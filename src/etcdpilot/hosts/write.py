@@ -8,7 +8,7 @@ import tarfile
 import time
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.model.files import FileToWrite
+from etcdpilot.model.spec.files import FileToWrite
 
 UNITS = "/etc/systemd/system"
 # always the same, so that the next run replaces the files of an interrupted one

@@ -57,7 +57,7 @@ class Command:
     ours: bool = True  # False: the first word is another program
     again: bool = False  # if the user has just run this verb, what they gave is repeated
     selects: bool = True  # False: it needs no cluster, such as for a backup in a file
-    final: bool = False  # it fits the release of this cluster: see `model/upgrade_first.py`
+    final: bool = False  # it fits the release of this cluster: see `model/spec/upgrade_first.py`
 
     def __init__(self, template: str = "", /, *values: object, **fields: Any) -> None:
         words = tuple(words_of(template, values))

@@ -18,9 +18,9 @@ from functools import cache
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from etcdpilot.model.advice import UNSELECTED, Part, Remedy, rendered
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import MemberRef, read_member
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.versions import Version
 
 PLAIN = (str, int, float, bool)
 TAG = "is"

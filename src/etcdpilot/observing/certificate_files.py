@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.files.pem_files import clean_pem
-from etcdpilot.model.certificates import CertificateFacts, Purpose
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
 from etcdpilot.pki.keys import load_key, public_key_digest
 from etcdpilot.pki.reading import chain, read_certificates

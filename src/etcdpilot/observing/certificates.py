@@ -10,15 +10,15 @@ from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.model.certificate_rows import CertificateReport, CertificateRow
-from etcdpilot.model.certificates import CertificateFacts, Purpose
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.handshakes import Handshake
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.recorded_state import AuthorityKept, IssuedClient, RecordedState
-from etcdpilot.model.rotation import RotationPhase
+from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
+from etcdpilot.model.reports.handshakes import Handshake
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.recorded_state import AuthorityKept, IssuedClient, RecordedState
+from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.host_certificates import (
     CertificateInput,

@@ -8,12 +8,12 @@ from collections.abc import Mapping
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.files import FileSpec
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.observation import HostObservation, Observation
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members import ask, membership, patience_with
 
 Files = Mapping[str, tuple[FileSpec, ...]]

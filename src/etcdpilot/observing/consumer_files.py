@@ -9,10 +9,10 @@ from pathlib import Path
 from etcdpilot.drivers.host_facts import certificates
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
 from etcdpilot.rendering.consumer_files import default_paths, named_paths, password_user
 from etcdpilot.rendering.consumer_trust import SYSTEM, trusted_before
 from etcdpilot.state.directory import StateFolder

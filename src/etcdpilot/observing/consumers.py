@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.model.evidence import Consumer, LivenessProbe
+from etcdpilot.model.reports.evidence import Consumer, LivenessProbe
 
 API_SERVER = "/etc/kubernetes/manifests/kube-apiserver.yaml"
 ETCD_POD = "/etc/kubernetes/manifests/etcd.yaml"

@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.errors import Compacted, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.paging import Pager
-from etcdpilot.model.answers import MemberStatus, RangeResult
-from etcdpilot.model.comparison import (
+from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
+from etcdpilot.model.etcd.comparison import (
     TOO_LARGE,
     Digest,
     Effort,
@@ -25,10 +26,9 @@ from etcdpilot.model.comparison import (
     comparable,
     is_quick_to_hash,
 )
-from etcdpilot.model.deadlines import seconds_for
-from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.progress import Progress, report
+from etcdpilot.model.reports.progress import Progress, report
 from etcdpilot.observing.members import cause_of
 
 if TYPE_CHECKING:

@@ -17,15 +17,15 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.answers import Alarm, AlarmType, MemberEntry, MemberStatus
-from etcdpilot.model.cluster import Roster
-from etcdpilot.model.comparison import Digest, Effort
 from etcdpilot.model.errors import ClusterFailed, SpecError
-from etcdpilot.model.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
+from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry, MemberStatus
+from etcdpilot.model.etcd.comparison import Digest, Effort
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.handshakes import HandshakeOutcome
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.returned import OfFormerCluster
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
+from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.state.returned import OfFormerCluster
 from etcdpilot.observing.digests import Source, digests_of
 from etcdpilot.observing.external import names_of, way_to
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands

@@ -15,14 +15,14 @@ from etcdpilot.etcd.errors import Denied
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
-from etcdpilot.model.cluster import PLAIN_NAME, Roster, RosterEntry
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.spec.cluster import PLAIN_NAME, Roster, RosterEntry
 from etcdpilot.observing.members import ANSWER_SECONDS, ask
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.model.answers import MemberEntry, MemberStatus
+    from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
 
     Statuses = tuple[tuple[str, Known[MemberStatus] | Unknown], ...]
 

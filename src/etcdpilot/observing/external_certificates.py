@@ -12,9 +12,9 @@ from datetime import datetime
 from etcdpilot.etcd.authorities import system_authorities
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.model.certificate_rows import CertificateReport, CertificateRow
-from etcdpilot.model.certificates import CertificateFacts, Purpose
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.pki.checks import CertificateContext, check_certificate
 from etcdpilot.pki.reading import chain, read_certificate

@@ -15,12 +15,12 @@ from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.libs import pem
 from etcdpilot.model.addresses import host_part, is_address
-from etcdpilot.model.certificates import CertificateFacts, Purpose
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.files import FileObservation, ProvidedFile
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.given import (
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import FileObservation, ProvidedFile
+from etcdpilot.model.spec.given import (
     IMPORTED,
     OPERATOR_PAIR,
     GivenFiles,
@@ -29,7 +29,7 @@ from etcdpilot.model.given import (
     Signer,
     SignerObservation,
 )
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.security import tls_options
 from etcdpilot.state.passphrases import is_sealed
 

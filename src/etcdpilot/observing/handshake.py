@@ -14,9 +14,9 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from etcdpilot.libs import pem
-from etcdpilot.model.certificates import CLIENT_AUTH, CertificateFacts
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
 from etcdpilot.observing.tls_session import Closed, TcpConnection, TlsSession
 
 ANSWER_BYTES = 4096

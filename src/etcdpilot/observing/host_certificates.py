@@ -11,11 +11,13 @@ from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Command
-from etcdpilot.model.certificate_rows import CertificateRow
-from etcdpilot.model.certificates import CertificateFacts, Purpose
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import HostFailed, SpecError
-from etcdpilot.model.files import (
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.certificate_rows import CertificateRow
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import (
     AuthorityBundle,
     FileObservation,
     FileSpec,
@@ -24,9 +26,7 @@ from etcdpilot.model.files import (
     LeafKey,
     ProvidedFile,
 )
-from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.given_certificates import digests_of, read
 from etcdpilot.pki.remedies import IssuedBy
 from etcdpilot.rendering.certificate_files import (

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.answers import EventType, WatchEvent, WatchProgress
+from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import Client

@@ -7,9 +7,9 @@ import hashlib
 import re
 from collections.abc import Iterator
 
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.observation import HostObservation, Marker, Observation
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.observation import HostObservation, Marker, Observation
 from etcdpilot.rendering.running import running_options
 from etcdpilot.state.records import Identity
 

@@ -12,16 +12,16 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model import unreachable
-from etcdpilot.model.answers import Alarm, MemberEntry, MemberStatus
-from etcdpilot.model.cluster import Roster
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
+from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import earlier, retired
-from etcdpilot.model.membership import Membership, MemberState
-from etcdpilot.model.observation import EtcdObservation, LoginRefused
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.returned import BEFORE, OfFormerCluster
-from etcdpilot.model.versions import PATTERN as RELEASE
+from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.returned import BEFORE, OfFormerCluster
 
 if TYPE_CHECKING:  # with gRPC
     from etcdpilot.etcd.client import Client

@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.evidence import Histogram, MemberMetrics
-from etcdpilot.model.locks import printable
+from etcdpilot.model.reports.evidence import Histogram, MemberMetrics
+from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.listeners import MONTHS
 
 LARGEST = 8 * 2**20

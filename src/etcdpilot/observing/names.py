@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.cluster import ClusterSpec, Dns, MemberSpec
-from etcdpilot.model.names import NamesObservation, Otherwise, SrvTarget
+from etcdpilot.model.reports.names import NamesObservation, Otherwise, SrvTarget
+from etcdpilot.model.spec.cluster import ClusterSpec, Dns, MemberSpec
 from etcdpilot.observing.services import look_at_service
 from etcdpilot.rendering.dns_records import service_name
 

@@ -20,9 +20,9 @@ import yaml
 
 from etcdpilot.etcd.endpoints import DEFAULT_PORT, Endpoint
 from etcdpilot.libs.yaml_text import read_document
-from etcdpilot.model.certificates import CLIENT_AUTH
-from etcdpilot.model.cluster import ClientAccess
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import CLIENT_AUTH
+from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.rendering.running import configured_options, environment_options, flag_options
 
 MANIFEST = "etc/kubernetes/manifests/etcd.yaml"

@@ -12,9 +12,9 @@ from datetime import datetime
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import host_part, is_address
-from etcdpilot.model.certificates import Purpose
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.observing.causes import cause_in, words_of
 from etcdpilot.observing.services import look_at_service
 from etcdpilot.rendering.security import tls_options

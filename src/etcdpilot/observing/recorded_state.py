@@ -17,12 +17,12 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import quick_context
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.certificates import CertificateFacts
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.member_refs import earlier, read_member
-from etcdpilot.model.recorded_state import AuthorityKept, RecordedState
-from etcdpilot.model.users import ROOT
+from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.declaring import PairRecords
 from etcdpilot.state.directory import KeptPair, StateFolder

@@ -21,11 +21,11 @@ from etcdpilot.libs.snapshot.trailer import read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.answers import Access, Permission
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.restoring import Programs, RestoreSource
-from etcdpilot.model.revisions import BUMP, RevisionFloor
-from etcdpilot.model.users import AuthObservation, RoleSpec
+from etcdpilot.model.etcd.answers import Access, Permission
+from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor
+from etcdpilot.model.spec.users import AuthObservation, RoleSpec
+from etcdpilot.model.state.restoring import Programs, RestoreSource
 from etcdpilot.observing.users import grant_of
 
 

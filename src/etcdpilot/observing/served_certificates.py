@@ -11,10 +11,10 @@ from datetime import datetime
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.certificates import Purpose
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.evidence import MemberEvidence
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import MemberEvidence
+from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.observing.handshake import HandshakeTarget, served_chain
 
 CHAIN_SECONDS = 0.7

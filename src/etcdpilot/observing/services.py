@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.model.cluster import MemberSpec
-from etcdpilot.model.interfaces import Addresses, address_on
-from etcdpilot.model.observation import HostObservation
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.interfaces import Addresses, address_on
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.causes import FoundCause, etcds_own, explained, words_of
 
 

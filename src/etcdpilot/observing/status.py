@@ -9,14 +9,14 @@ from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.answers import MemberEntry, MemberStatus
-from etcdpilot.model.cluster import Roster, RosterEntry
+from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.status import MemberRow, Status
-from etcdpilot.model.versions import Version
+from etcdpilot.model.reports.status import MemberRow, Status
+from etcdpilot.model.spec.cluster import Roster, RosterEntry
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.listeners import certificate_end
 from etcdpilot.observing.members import ask, membership
 

@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.given import GivenFiles
-from etcdpilot.model.observation import Observation
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.given import GivenFiles
+from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.state.recorded_state import RecordedState
 
 # Each kind of certificate, with the authorities that check it.
 CHECKED = (("peer_cert", "peer_ca"), ("server_cert", "client_ca"), ("operator_cert", "client_ca"))

@@ -6,11 +6,11 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Denied, Rejected, Unsupported
-from etcdpilot.model.answers import Permission
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import Permission
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.users import (
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.users import (
     ROOT,
     AuthObservation,
     AuthSpec,

@@ -9,14 +9,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPublicKeyTypes
 
-from etcdpilot.model.certificates import (
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import (
     AUTHORITY_ATTRIBUTE,
     AuthoritySpec,
     CertificateSpec,
     DistinguishedName,
     KeyUsage,
 )
-from etcdpilot.model.errors import SpecError
 from etcdpilot.pki.keys import (
     PrivateKey,
     key_pem,

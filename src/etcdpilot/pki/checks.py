@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.certificates import (
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.spec.certificates import (
     CLIENT_AUTH,
     SERVER_AUTH,
     CertificateFacts,
@@ -20,7 +21,6 @@ from etcdpilot.model.certificates import (
     Purpose,
     name_text,
 )
-from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.pki.remedies import APPLY, IssuedBy, issue_again, replace_authority
 
 ANY_USAGE = "any"

@@ -7,7 +7,7 @@ from datetime import timedelta
 from pathlib import Path
 
 from etcdpilot.files.writing import Owner
-from etcdpilot.model.certificates import (
+from etcdpilot.model.spec.certificates import (
     DistinguishedName,
 )
 

@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.asymmetric.types import (
 )
 
 from etcdpilot.libs.pem import PemError, private_key
-from etcdpilot.model.certificates import KeyKind
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import KeyKind
 
 PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 SigningHash = hashes.SHA256 | hashes.SHA384 | hashes.SHA512

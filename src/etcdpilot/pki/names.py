@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID, ObjectIdentifier
 
-from etcdpilot.model.certificates import DistinguishedName, KeyUsage
-from etcdpilot.model.locks import printable
+from etcdpilot.model.spec.certificates import DistinguishedName, KeyUsage
+from etcdpilot.model.state.locks import printable
 
 NAME_PARTS = {
     "C": NameOID.COUNTRY_NAME,

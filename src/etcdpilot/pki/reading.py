@@ -12,9 +12,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, rsa
 
 from etcdpilot.libs.pem import PemError, certificate_blocks
-from etcdpilot.model.certificates import CertificateFacts, KeyKind
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.locks import printable
+from etcdpilot.model.spec.certificates import CertificateFacts, KeyKind
+from etcdpilot.model.state.locks import printable
 from etcdpilot.pki.keys import PublicKey, load_key, public_key_digest
 from etcdpilot.pki.names import distinguished_name, extended_key_usages, key_usages
 

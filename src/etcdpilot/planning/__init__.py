@@ -10,45 +10,63 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.files import Files
 from etcdpilot.model.member_refs import MemberRole, role_of
-from etcdpilot.model.member_steps import MoveLeader, RemoveMember
-from etcdpilot.model.membership import MemberState
-from etcdpilot.model.observation import Observation
-from etcdpilot.model.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.step_facts import Trait
-from etcdpilot.model.steps import (
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import Files
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.steps.member_steps import MoveLeader, RemoveMember
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import (
     Step,
     StopAndDisable,
     StopMembers,
 )
-from etcdpilot.planning.adopted import is_as_found, not_taken_over
-from etcdpilot.planning.building import build, hardware_warnings, room_refusals
-from etcdpilot.planning.certificates import open_peer_refusals, unaccepted_peer_refusals
-from etcdpilot.planning.changing import change
-from etcdpilot.planning.consumers import consumer_changes, consumer_warnings, with_consumers
-from etcdpilot.planning.data import data_refusals, lost_warnings
-from etcdpilot.planning.destroying import is_started, not_reached
-from etcdpilot.planning.differences import file_changes
-from etcdpilot.planning.encryption import tls_migration_refusals, tls_migration_warnings
-from etcdpilot.planning.files import all_changes, option_refusals
-from etcdpilot.planning.general_checks import NO_HOST_CHANGES, OptOuts, plan_of
-from etcdpilot.planning.given import (
+from etcdpilot.planning.checks.adopted import is_as_found, not_taken_over
+from etcdpilot.planning.checks.certificates import open_peer_refusals, unaccepted_peer_refusals
+from etcdpilot.planning.checks.data import data_refusals, lost_warnings
+from etcdpilot.planning.checks.files import all_changes, option_refusals
+from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, OptOuts, plan_of
+from etcdpilot.planning.checks.given import (
     given_refusals,
     given_warnings,
     installed_refusals,
     leaked_key_warnings,
 )
-from etcdpilot.planning.last_runs import missing_release_refusals, running_releases
-from etcdpilot.planning.lifetimes import (
+from etcdpilot.planning.checks.last_runs import missing_release_refusals, running_releases
+from etcdpilot.planning.checks.lifetimes import (
     authority_warnings,
     late_clock_warnings,
     rotation_warnings,
     untrusted_refusals,
 )
-from etcdpilot.planning.members import leads, successor, voting
-from etcdpilot.planning.membership import (
+from etcdpilot.planning.checks.ownership import (
+    runs_for_another,
+    unreachable_refusals,
+    unseen_warnings,
+)
+from etcdpilot.planning.checks.sources import source_refusals, source_warnings
+from etcdpilot.planning.checks.versions import version_refusals
+from etcdpilot.planning.commands.starting import (
+    STARTS_FIRST,
+    at_old_addresses,
+    start_plan,
+    starting_steps,
+    would_not_meet,
+)
+from etcdpilot.planning.converge.building import build, hardware_warnings, room_refusals
+from etcdpilot.planning.converge.changing import change
+from etcdpilot.planning.converge.consumers import (
+    consumer_changes,
+    consumer_warnings,
+    with_consumers,
+)
+from etcdpilot.planning.converge.destroying import is_started, not_reached
+from etcdpilot.planning.converge.differences import file_changes
+from etcdpilot.planning.converge.encryption import tls_migration_refusals, tls_migration_warnings
+from etcdpilot.planning.converge.members import leads, successor, voting
+from etcdpilot.planning.converge.membership import (
     ABSENT,
     changes_client_urls,
     client_warnings,
@@ -56,30 +74,16 @@ from etcdpilot.planning.membership import (
     removal_warnings,
     unreachable_joiner_refusals,
 )
-from etcdpilot.planning.ownership import (
-    runs_for_another,
-    unreachable_refusals,
-    unseen_warnings,
-)
-from etcdpilot.planning.returned import (
+from etcdpilot.planning.converge.returned import (
     once_set_aside,
     returned_refusals,
     returned_warnings,
     set_aside_steps,
     with_way_to_stop_returned,
 )
-from etcdpilot.planning.schedule import with_member_schedules
-from etcdpilot.planning.services import restarts_alone
-from etcdpilot.planning.sources import source_refusals, source_warnings
-from etcdpilot.planning.starting import (
-    STARTS_FIRST,
-    at_old_addresses,
-    start_plan,
-    starting_steps,
-    would_not_meet,
-)
-from etcdpilot.planning.users import user_refusals, user_warnings, with_users
-from etcdpilot.planning.versions import version_refusals
+from etcdpilot.planning.converge.schedule import with_member_schedules
+from etcdpilot.planning.converge.services import restarts_alone
+from etcdpilot.planning.converge.users import user_refusals, user_warnings, with_users
 from etcdpilot.platforms.choosing import platform_of
 
 

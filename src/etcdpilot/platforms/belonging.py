@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import hashlib
 
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.observation import HostObservation, InstalledEtcd, Marker
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.observation import HostObservation, InstalledEtcd, Marker
+from etcdpilot.model.state.recorded_state import RecordedState
 
 
 def is_a_strangers(marker: Marker, recorded: RecordedState) -> bool:

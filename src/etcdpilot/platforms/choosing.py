@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdpilot.model.cluster import ClusterSpec, HostKind
+from etcdpilot.model.spec.cluster import ClusterSpec, HostKind
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.platforms.local import LocalProcesses
 from etcdpilot.platforms.systemd import SystemdServices

@@ -1,6 +1,6 @@
 """What the planner may know about how a member runs. It reads no paths, units or processes itself.
 
-What a platform can do at all is in `model/abilities.py`, and its I/O is in `drivers/`.
+What a platform can do at all is in `model/spec/abilities.py`, and its I/O is in `drivers/`.
 """
 
 from __future__ import annotations
@@ -10,12 +10,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from etcdpilot.model.advice import Command
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.files import FileSpec
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.observation import HostObservation
-from etcdpilot.model.plans import PlanningInput, Refusal
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.options import Options
 
 

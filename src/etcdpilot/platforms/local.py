@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command
-from etcdpilot.model.cluster import MemberSpec
-from etcdpilot.model.files import FileSpec, Text
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.observation import HostObservation
-from etcdpilot.model.plans import PlanningInput, Refusal
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.files import FileSpec, Text
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.on_hosts import HostPlatform
 from etcdpilot.rendering.local_script import local_script, programs_in, script_path
 from etcdpilot.rendering.options import Options

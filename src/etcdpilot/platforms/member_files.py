@@ -5,11 +5,11 @@ from __future__ import annotations
 import hashlib
 from dataclasses import replace
 
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.files import Files, FileSpec, ProvidedFile, Text
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.observation import Marker
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import Files, FileSpec, ProvidedFile, Text
+from etcdpilot.model.state.observation import Marker
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.certificate_files import certificate_files, files_owner
 from etcdpilot.rendering.guard import GUARD, guard_path

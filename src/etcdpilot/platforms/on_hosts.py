@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command
-from etcdpilot.model.cluster import MemberSpec
-from etcdpilot.model.files import FileSpec, InstalledFile
-from etcdpilot.model.observation import HostObservation
-from etcdpilot.model.plans import PlanningInput, Refusal
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.files import FileSpec, InstalledFile
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule
 

@@ -8,12 +8,12 @@ from dataclasses import dataclass, replace
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.observation import HostObservation, InstalledEtcd
-from etcdpilot.model.plans import PlanningInput, Refusal
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.state.observation import HostObservation, InstalledEtcd
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.belonging import belongs_to
 
 

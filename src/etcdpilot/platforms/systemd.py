@@ -6,13 +6,13 @@ import re
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command
-from etcdpilot.model.cluster import MemberSpec
-from etcdpilot.model.files import FileSpec, Text
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.observation import HostObservation
-from etcdpilot.model.plans import PlanningInput, Refusal
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.files import FileSpec, Text
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.belonging import belongs_to, has_adopted_data
 from etcdpilot.platforms.interface import BackupTimer
 from etcdpilot.platforms.on_hosts import HostPlatform

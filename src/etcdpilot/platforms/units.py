@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from etcdpilot.model.cluster import MemberSpec
-from etcdpilot.model.files import (
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.files import (
     FileSpec,
     Text,
 )
-from etcdpilot.model.observation import HostObservation
-from etcdpilot.model.plans import Refusal
-from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.rendering.env_file import HEADER
 from etcdpilot.rendering.options import Options, variable
 from etcdpilot.rendering.unit_quoting import glob_path

@@ -23,10 +23,10 @@ from urllib.request import Request, url2pathname
 
 from etcdpilot.files.permissions import is_trusted, make_private_directory, require_trusted
 from etcdpilot.files.writing import write_private, writing
-from etcdpilot.model.cluster import Archive
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.progress import Progress, report
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.reports.progress import Progress, report
+from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases.cache import WHAT, cached_or_new, cached_programs
 from etcdpilot.releases.local_binaries import PROGRAMS, cache_root
 from etcdpilot.releases.waiting import Patience, first_answer, patient

@@ -17,10 +17,10 @@ from itertools import chain
 from pathlib import Path
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import Archive
 from etcdpilot.model.errors import EtcdpilotError, SpecError
-from etcdpilot.model.releases import NEWEST, choices, is_suitable
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.releases import NEWEST, choices, is_suitable
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases import archives, modules, packages
 from etcdpilot.releases.cache import cached_programs, keep_programs, one_at_a_time
 from etcdpilot.releases.local_binaries import (

@@ -9,9 +9,9 @@ from typing import assert_never
 
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import Archive, Automatic, Directory, Package, Source, Wheel
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import Archive, Automatic, Directory, Package, Source, Wheel
 from etcdpilot.releases.local_binaries import (
     HERE,
     LocalBinary,

@@ -20,8 +20,8 @@ from pathlib import Path
 from etcdpilot.files.permissions import make_private_directory, require_trusted
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.progress import Progress, report
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.reports.progress import Progress, report
 from etcdpilot.releases.local_binaries import BINARIES, HERE, PROGRAMS, cache_root, version_of
 
 WHAT = "The cache of programs"

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from etcdpilot.files.permissions import is_trusted
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, Directory
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.v2_api import serves_v2
+from etcdpilot.model.etcd.v2_api import serves_v2
+from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.releases.local_binaries import cached, in_wheel, programs_on_path
 from etcdpilot.state.directory import StateFolder
 

@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases.cache import cached_or_new
 from etcdpilot.releases.waiting import Patience, patient, run_program
 

@@ -16,9 +16,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcdpilot.model.cluster import Package
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import Package
 from etcdpilot.releases.cache import (
     cached_or_new,
     cached_programs,

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar
 
-from etcdpilot.model.progress import Progress, report
+from etcdpilot.model.reports.progress import Progress, report
 
 Result = TypeVar("Result")
 

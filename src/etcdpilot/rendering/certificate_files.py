@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Iterator
 
 from etcdpilot.model.addresses import host_part
-from etcdpilot.model.certificates import (
+from etcdpilot.model.spec.certificates import (
     CLIENT_AUTHORITY,
     PEER_AUTHORITY,
     CertificateSpec,
@@ -14,8 +14,8 @@ from etcdpilot.model.certificates import (
     Purpose,
     split_hosts,
 )
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec, Profile
-from etcdpilot.model.files import (
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Profile
+from etcdpilot.model.spec.files import (
     AuthorityBundle,
     FileSpec,
     InstalledFile,
@@ -23,8 +23,8 @@ from etcdpilot.model.files import (
     LeafKey,
     ProvidedFile,
 )
-from etcdpilot.model.given import OPERATOR_PAIR, GivenFiles
-from etcdpilot.model.users import ROOT
+from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles
+from etcdpilot.model.spec.users import ROOT
 from etcdpilot.rendering.security import shared_common_name
 
 LOOPBACK = ("localhost", "127.0.0.1", "::1")

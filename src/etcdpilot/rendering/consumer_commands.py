@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 
-from etcdpilot.model.consumers import ConsumerSpec, Program
+from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.rendering.consumer_settings import document_of, find_flag, text_at
 
 # In a check, $SINCE is the time on the host, in seconds since 1970, right before the program was

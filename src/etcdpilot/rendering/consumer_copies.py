@@ -10,8 +10,8 @@ import hashlib
 import posixpath
 from collections.abc import Sequence
 
-from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec
-from etcdpilot.model.files import FileToWrite
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
+from etcdpilot.model.spec.files import FileToWrite
 
 
 def copy_of(path: str) -> str:

@@ -8,18 +8,18 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.model.certificates import SERVER_AUTH, CertificateSpec, KeyKind
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.consumers import ConsumerObservation, ConsumerSpec, Program
-from etcdpilot.model.files import (
+from etcdpilot.model.spec.certificates import SERVER_AUTH, CertificateSpec, KeyKind
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
+from etcdpilot.model.spec.files import (
     AuthorityBundle,
     FileObservation,
     FileSpec,
     LeafCertificate,
     LeafKey,
 )
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.users import ROOT, Login, UserSpec
+from etcdpilot.model.spec.users import ROOT, Login, UserSpec
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.consumer_copies import is_of_user
 from etcdpilot.rendering.consumer_settings import read_settings

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.consumers import Program
+from etcdpilot.model.spec.consumers import Program
 from etcdpilot.rendering.consumers import FLAGS, ClientAccess
 
 

@@ -13,13 +13,13 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 
 from etcdpilot.libs.pem import CERTIFICATE, Block, PemError, read_blocks
-from etcdpilot.model.consumers import (
+from etcdpilot.model.spec.consumers import (
     SYSTEM_BUNDLES,
     ConsumerObservation,
     ConsumerSpec,
     Program,
 )
-from etcdpilot.model.files import FileObservation
+from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.rendering.consumer_settings import APISIX_KEYS, document_of, text_at
 
 SYSTEM = "system"  # in the settings of APISIX: the bundle of the operating system

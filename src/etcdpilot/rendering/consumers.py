@@ -7,8 +7,8 @@ import re
 from dataclasses import dataclass, field
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.consumers import Program
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.consumers import Program
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
 TTL = 300
 

@@ -6,7 +6,7 @@ which would then be lost.
 
 from __future__ import annotations
 
-from etcdpilot.model.cluster import MemberSpec
+from etcdpilot.model.spec.cluster import MemberSpec
 
 # Hosts only need sh and coreutils. Paths are arguments of the script, so a shell never interprets
 # them.

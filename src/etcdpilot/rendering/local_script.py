@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import shlex
 
-from etcdpilot.model.cluster import MemberSpec
+from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.rendering.guard import guard_words
 from etcdpilot.rendering.options import Options, flag
 

@@ -18,11 +18,11 @@ import re
 from dataclasses import replace
 from typing import Any
 
-from etcdpilot.model.cluster import PLAIN_NAME
 from etcdpilot.model.codec import decode, encode
-from etcdpilot.model.last_run import LastRun
 from etcdpilot.model.member_refs import plain_name, read_member
-from etcdpilot.model.observation import Marker
+from etcdpilot.model.spec.cluster import PLAIN_NAME
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import Marker
 
 ABOUT = (
     "Written by etcdpilot. It tells the guard of this member whose data it must find. Not secret."

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from etcdpilot.model.cluster import (
+from etcdpilot.model.spec.cluster import (
     ClusterSpec,
     Discovery,
     Dns,
@@ -17,7 +17,7 @@ from etcdpilot.model.cluster import (
     ServiceStyle,
     Static,
 )
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.first_release import TIMERS
 from etcdpilot.rendering.security import tls_options
 

@@ -6,11 +6,11 @@ import posixpath
 import re
 from collections.abc import Mapping
 
-from etcdpilot.model.etcd_option_table import OptionKind
-from etcdpilot.model.etcd_options import available, check_value, option, translated
-from etcdpilot.model.observation import HostObservation, Process
-from etcdpilot.model.v2_api import ENABLE_V2, serves_v2
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.etcd_option_table import OptionKind
+from etcdpilot.model.etcd.etcd_options import available, check_value, option, translated
+from etcdpilot.model.etcd.v2_api import ENABLE_V2, serves_v2
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.state.observation import HostObservation, Process
 from etcdpilot.rendering.options import is_bootstrap_only
 
 PREFIX = "ETCD_"

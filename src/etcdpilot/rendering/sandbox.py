@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.cluster import MemberSpec
+from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.rendering.unit_quoting import optional_path
 
 Settings = list[tuple[str, str]]

@@ -7,10 +7,10 @@ import shlex
 from dataclasses import dataclass, replace
 from datetime import timedelta
 
-from etcdpilot.model.backups import OnMembers, interval_of
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.files import Files, FileSpec, Text
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.spec.backups import OnMembers, interval_of
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import Files, FileSpec, Text
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.certificate_files import client_pair
 from etcdpilot.rendering.unit_quoting import (
     command_word,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec, Profile
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Profile
 
 
 def tls_options(spec: ClusterSpec, member: MemberSpec) -> dict[str, str]:

@@ -7,7 +7,7 @@ a large log. The guard runs before every start.
 
 from __future__ import annotations
 
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.rendering.env_file import HEADER
 from etcdpilot.rendering.guard import guard_words
 from etcdpilot.rendering.options import Options, flag

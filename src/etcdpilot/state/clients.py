@@ -6,7 +6,7 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.model.recorded_state import IssuedClient
+from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import CLIENTS
 

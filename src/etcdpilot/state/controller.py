@@ -7,7 +7,7 @@ import secrets
 import socket
 from datetime import datetime
 
-from etcdpilot.model.locks import Controller
+from etcdpilot.model.state.locks import Controller
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import CONTROLLER
 

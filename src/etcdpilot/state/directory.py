@@ -12,8 +12,8 @@ from pathlib import Path
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.operations import OpenOperation, OperationKind, operation_about
-from etcdpilot.model.rotation import Rotation
+from etcdpilot.model.state.operations import OpenOperation, OperationKind, operation_about
+from etcdpilot.model.state.rotation import Rotation
 from etcdpilot.state.declaring import Family, Note, PairRecords, Record, Stored, Value
 from etcdpilot.state.records import (
     AUTHORITIES,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdpilot.model.backups import LastBackup
+from etcdpilot.model.spec.backups import LastBackup
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LAST_BACKUP
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from etcdpilot.model.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.state.directory import LockedState, StateFolder
 
 

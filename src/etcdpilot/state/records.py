@@ -14,15 +14,15 @@ from typing import Any
 from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy, mention
-from etcdpilot.model.backups import LastBackup
-from etcdpilot.model.bootstrap import ResolvedBootstrap
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.last_run import LastRun
-from etcdpilot.model.locks import Controller
-from etcdpilot.model.operations import OpenOperation
-from etcdpilot.model.recorded_state import IssuedClient
-from etcdpilot.model.restoring import Former, Restore
-from etcdpilot.model.rotation import Rotation
+from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.locks import Controller
+from etcdpilot.model.state.operations import OpenOperation
+from etcdpilot.model.state.recorded_state import IssuedClient
+from etcdpilot.model.state.restoring import Former, Restore
+from etcdpilot.model.state.rotation import Rotation
 from etcdpilot.state.declaring import Family, Note, PairRecords, Record, file_record
 
 

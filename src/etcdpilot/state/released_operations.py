@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from etcdpilot.model.operations import OpenOperation, OperationKind, ReplacedMember
-from etcdpilot.model.rotation import RotationPhase
+from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
+from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.state.declaring import Record
 from etcdpilot.state.records import BEING_DESTROYED, PAUSED, REPLACED, RESTORE, ROTATION
 

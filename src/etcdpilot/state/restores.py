@@ -10,8 +10,8 @@ from pathlib import Path
 
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.writing import writing
-from etcdpilot.model.operations import OpenOperation, OperationKind
-from etcdpilot.model.restoring import Former, Restore
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.restoring import Former, Restore
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import FORMER, RESTORE, REVISION, HighestRevision, Identity
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from etcdpilot.model.operations import OpenOperation, OperationKind
-from etcdpilot.model.rotation import Rotation, RotationPhase
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.state.declaring import PairRecords
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES, RETIRED_AUTHORITIES, ROTATION

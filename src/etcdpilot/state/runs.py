@@ -22,9 +22,9 @@ from typing import Any
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError, Refused
-from etcdpilot.model.events import Done, Event, Failed, PlanBecameStale, Started, Waiting
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress, outline
+from etcdpilot.model.plans.events import Done, Event, Failed, PlanBecameStale, Started, Waiting
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.plans.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress, outline
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.lock import user
 

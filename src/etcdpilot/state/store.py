@@ -19,7 +19,7 @@ from etcdpilot.files.permissions import (
 )
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.errors import Busy, SpecError
-from etcdpilot.model.locks import QUESTION, Holder
+from etcdpilot.model.state.locks import QUESTION, Holder
 
 LOCK, IGNORE = "lock", ".gitignore"
 WHAT = "The state directory"

@@ -11,11 +11,11 @@ from typing import Any
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.maintenance import UpkeepRecord
-from etcdpilot.model.notices import SentNotices
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.saved_plans import change_in, plan_from_document, plan_to_document
-from etcdpilot.model.upkeep_policy import AutomaticChange, ChangeHistory, Proposal
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.plans.saved_plans import change_in, plan_from_document, plan_to_document
+from etcdpilot.model.reports.maintenance import UpkeepRecord
+from etcdpilot.model.spec.notices import SentNotices
+from etcdpilot.model.spec.upkeep_policy import AutomaticChange, ChangeHistory, Proposal
 from etcdpilot.state.declaring import Note
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.store import RecordDirectory

@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 from etcdpilot.files.permissions import require_private, require_trusted
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.users import ROOT, AuthSpec, Login, UserSpec
+from etcdpilot.model.spec.users import ROOT, AuthSpec, Login, UserSpec
 from etcdpilot.state.declaring import Record
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import LOGINS, PASSWORDS, ROOT_PASSWORDS

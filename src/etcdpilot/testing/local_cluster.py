@@ -19,8 +19,8 @@ from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.releases.etcdctl import EtcdctlConnection, environment_for, find_etcdctl
 from etcdpilot.testing.content import Content, read_content, remove_the_rest, restore_keys
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.asyncio_client import Client
     from etcdpilot.etcd.channels import Tls
     from etcdpilot.etcd.sync_client import SyncClient
-    from etcdpilot.model.status import Status
+    from etcdpilot.model.reports.status import Status
 
 Result = TypeVar("Result")
 
@@ -344,7 +344,7 @@ def path_of(etcd: str | None) -> str | None:
     is not available."""
     if etcd is None or not re.fullmatch(r"v?\d+\.\d+\.\d+", etcd):
         return etcd
-    from etcdpilot.model.versions import Version
+    from etcdpilot.model.etcd.versions import Version
     from etcdpilot.releases.automatic import find_release
     from etcdpilot.releases.local_binaries import HERE
 

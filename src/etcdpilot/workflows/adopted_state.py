@@ -15,9 +15,9 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.hosts.survey import FoundEtcd
 from etcdpilot.libs.pem import mentions_key, private_key
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
-from etcdpilot.model.last_run import LastRun
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.observing.recorded_state import operator
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.running import running_options

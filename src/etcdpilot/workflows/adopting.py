@@ -22,14 +22,14 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.answers import MemberEntry
-from etcdpilot.model.cluster import USUAL_NAME, HostKeys, Ssh
-from etcdpilot.model.consumers import DEFAULTS, Program
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.locks import printable
 from etcdpilot.model.sentences import listed, quoted
-from etcdpilot.model.versions import Version
+from etcdpilot.model.spec.cluster import USUAL_NAME, HostKeys, Ssh
+from etcdpilot.model.spec.consumers import DEFAULTS, Program
+from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.members import DECIDING_SECONDS, ask
 from etcdpilot.rendering.marker import read_marker
 from etcdpilot.rendering.running import running_options

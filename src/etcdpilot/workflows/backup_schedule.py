@@ -12,13 +12,13 @@ from etcdpilot.clusterfile.edit import remove_schedule, set_backup, set_schedule
 from etcdpilot.files.reading import read_text
 from etcdpilot.libs.yaml_text import read_document
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.backups import DAILY, interval_of
 from etcdpilot.model.errors import (
     ClusterFailed,
     HostFailed,
     SpecError,
 )
-from etcdpilot.model.plans import Plan
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.backups import DAILY, interval_of
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
 from etcdpilot.state.records import FORMER, SCHEDULES
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.saving import Saved
     from etcdpilot.libs.yaml_text import Setting
-    from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.state.directory import LockedState
     from etcdpilot.workflows.execute import Outcome
     from etcdpilot.workflows.selected import SelectedCluster
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 async def schedule_on_members(context: ClusterContext, *, remove: bool = False) -> Plan:
     """The plan that installs timers for backups on the hosts, or removes them."""
-    from etcdpilot.planning.schedule import schedule_plan, unschedule_plan
+    from etcdpilot.planning.converge.schedule import schedule_plan, unschedule_plan
 
     wanted = context.wanted
     schedule = {each.name: member_schedule(wanted, each) for each in wanted.members}

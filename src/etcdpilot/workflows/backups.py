@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.backups import LastBackup
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.restoring import V2_IS_NOT_SAVED
-from etcdpilot.model.v2_api import REMOVED
-from etcdpilot.model.versions import PATTERN, Version
+from etcdpilot.model.etcd.v2_api import REMOVED
+from etcdpilot.model.etcd.versions import PATTERN, Version
+from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.last_backup import forget_backup, note_backup
 from etcdpilot.state.schedules import note_scheduled_run
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.saving import Saved
     from etcdpilot.libs.snapshot.values import Manifest
-    from etcdpilot.planning.retention import Kept
+    from etcdpilot.planning.commands.retention import Kept
     from etcdpilot.workflows.opening import ClusterContext
     from etcdpilot.workflows.recovering import Drilled
     from etcdpilot.workflows.selected import SelectedCluster
@@ -114,7 +114,7 @@ async def prune(
     from etcdpilot.backups.catalogue import discard_backup, finish_deletions
     from etcdpilot.backups.checking import backups
     from etcdpilot.backups.interface import InUse
-    from etcdpilot.planning.retention import Kept, expendable, kept
+    from etcdpilot.planning.commands.retention import Kept, expendable, kept
     from etcdpilot.state.restores import unfinished
 
     stored, now = await backups(store, cluster), datetime.now(UTC)

@@ -18,20 +18,20 @@ from etcdpilot.etcd import discovery
 from etcdpilot.etcd.client import Client
 from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.bootstrap import (
+from etcdpilot.model.errors import Problem, Refused
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.bootstrap import (
     ResolvedBootstrap,
     of_file,
     runs_discovery_itself,
     with_settled,
 )
-from etcdpilot.model.cluster import (
+from etcdpilot.model.spec.cluster import (
     ClusterSpec,
     Discovery,
     MemberSpec,
     Static,
 )
-from etcdpilot.model.errors import Problem, Refused
-from etcdpilot.model.sentences import listed
 from etcdpilot.state.records import BOOTSTRAP
 from etcdpilot.workflows.opening import ClusterContext
 
@@ -182,7 +182,7 @@ async def settle_bootstrap(context: ClusterContext) -> None:
     if isinstance(written.bootstrap, Static) or (identity is not None and identity.formed):
         return
     from etcdpilot.observing.names import look_at_names
-    from etcdpilot.planning.names import settled_names, warnings_of_names
+    from etcdpilot.planning.checks.names import settled_names, warnings_of_names
 
     if isinstance(written.bootstrap, Discovery):
         settled, warnings = await settle_discovery(

@@ -10,14 +10,14 @@ from pathlib import Path
 from etcdpilot.applying.client_files import clients_to_follow, other_authorities
 from etcdpilot.applying.clients import clients_here
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.recorded_state import IssuedClient
-from etcdpilot.model.rotation import PHASES, RotationPhase
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.recorded_state import IssuedClient
+from etcdpilot.model.state.rotation import PHASES, RotationPhase
 from etcdpilot.observing.recorded_state import remember
-from etcdpilot.planning.rotation import clients_of_old_authority, rotation_plan
+from etcdpilot.planning.commands.rotation import clients_of_old_authority, rotation_plan
 from etcdpilot.state.clients import issued_clients, note_announced
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RETIRED_AUTHORITIES

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.certificates import CertificateSpec, Purpose
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.given import GivenFiles
+from etcdpilot.model.spec.certificates import CertificateSpec, Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.given import GivenFiles
 from etcdpilot.observing.given_certificates import PairUse, authority_findings, look_at_pair, uses
 from etcdpilot.rendering.certificate_files import wanted_requests
 from etcdpilot.state.certificate_requests import RequestFolder

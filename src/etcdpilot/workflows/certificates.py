@@ -8,7 +8,7 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.certificate_steps import IssueOperatorCertificate
+from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import operator, remember, remember_identity
 from etcdpilot.state.directory import StateFolder
@@ -20,10 +20,10 @@ from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.selected import need_credentials
 
 if TYPE_CHECKING:
-    from etcdpilot.model.certificate_rows import CertificateReport
-    from etcdpilot.model.cluster import ClusterSpec
-    from etcdpilot.model.plans import Plan
-    from etcdpilot.model.recorded_state import IssuedClient
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.certificate_rows import CertificateReport
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.recorded_state import IssuedClient
     from etcdpilot.pki.client_options import ClientOptions
     from etcdpilot.workflows.execute import Change, NextStage, Outcome
     from etcdpilot.workflows.selected import SelectedCluster
@@ -53,7 +53,7 @@ async def report(context: ClusterContext) -> CertificateReport:
 async def renew(context: ClusterContext) -> Plan:
     """The plan that issues all leaves again, without restarts."""
     from etcdpilot.applying.clients import clients_here
-    from etcdpilot.planning.rotation import renewal_plan
+    from etcdpilot.planning.commands.rotation import renewal_plan
 
     clients = tuple(client for client, _ in clients_here(context.state))
     return renewal_plan(await looking.look_at_whole_cluster(context), clients)
@@ -62,8 +62,8 @@ async def renew(context: ClusterContext) -> Plan:
 async def renew_due(context: ClusterContext) -> Plan:
     """The plan that renews the certificates that are about to expire, and changes nothing else."""
     from etcdpilot.applying.clients import clients_here
-    from etcdpilot.planning.certificates import is_running_out
-    from etcdpilot.planning.rotation import due_renewals_plan
+    from etcdpilot.planning.checks.certificates import is_running_out
+    from etcdpilot.planning.commands.rotation import due_renewals_plan
 
     now = context.clock.now()
     here = clients_here(context.state)
@@ -96,7 +96,7 @@ def rescue(*, new_authority: bool) -> Change:
 
 
 async def plan_rescue(context: ClusterContext, *, new_authority: bool) -> Plan:
-    from etcdpilot.planning.rescue import rescue_plan
+    from etcdpilot.planning.commands.rescue import rescue_plan
 
     await recover_identity(context)
     inputs = await looking.look_with_consumers(context, looking.record_identity(context))
@@ -133,7 +133,7 @@ def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClien
     """Issue a certificate for a client. No host is changed, so the hosts are not locked."""
     from etcdpilot.applying import clients
     from etcdpilot.applying.certificates import make_missing
-    from etcdpilot.planning.certificates import authority_names
+    from etcdpilot.planning.checks.certificates import authority_names
     from etcdpilot.state.journal import Journal
     from etcdpilot.state.lock import locked, user
 

@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.machines import host_findings
 from etcdpilot.hosts import measuring
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.host_checks import HostCheck, HostReport, Link
-from etcdpilot.model.restoring import DEFAULT_QUOTA
+from etcdpilot.model.reports.host_checks import HostCheck, HostReport, Link
+from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 from etcdpilot.workflows.bootstrap import settle_bootstrap
 from etcdpilot.workflows.looking import look_at_whole_cluster
 from etcdpilot.workflows.operations import planned
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.ssh import SshHost
-    from etcdpilot.model.cluster import ClusterSpec, MemberSpec
-    from etcdpilot.model.hardware import Load
+    from etcdpilot.model.reports.hardware import Load
+    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
     from etcdpilot.workflows.opening import ClusterContext
 
 CONNECT_SECONDS = 3.0

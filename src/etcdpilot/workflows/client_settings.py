@@ -7,14 +7,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.users import ROOT
+from etcdpilot.model.spec.users import ROOT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import PASSWORDS
 from etcdpilot.state.users import password_of
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.consumers import Program
+    from etcdpilot.model.spec.consumers import Program
     from etcdpilot.rendering.consumers import ClientAccess
 
 
@@ -33,7 +33,7 @@ def find_certificate(
     chosen: SelectedCluster, program: Program
 ) -> tuple[tuple[str, ...], tuple[Advice, ...]]:
     """The paths of CA, certificate and key of a program, and what must be done to have them."""
-    from etcdpilot.model.consumers import DEFAULTS
+    from etcdpilot.model.spec.consumers import DEFAULTS
     from etcdpilot.rendering.consumer_files import default_paths
     from etcdpilot.state.clients import issued_clients
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from etcdpilot.clusterfile import cache
 from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.files.reading import folder_of, read_text
-from etcdpilot.model.cluster import ClusterSpec, Directory, Wheel
 from etcdpilot.model.errors import Problem
+from etcdpilot.model.spec.cluster import ClusterSpec, Directory, Wheel
 
 if TYPE_CHECKING:
     pass

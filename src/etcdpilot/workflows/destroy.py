@@ -18,13 +18,13 @@ from etcdpilot.files.reading import read_text
 from etcdpilot.libs.yaml_text import read_document
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, HostFailed, Refused
-from etcdpilot.model.operations import OpenOperation, OperationKind
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.releases import NEWEST
+from etcdpilot.model.etcd.releases import NEWEST
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning.destroying import destroy_plan
+from etcdpilot.planning.converge.destroying import destroy_plan
 from etcdpilot.rendering.schedule import on_members
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
@@ -40,7 +40,7 @@ from etcdpilot.workflows.recovering import require_known
 from etcdpilot.workflows.unfinished import forget_destruction
 
 if TYPE_CHECKING:
-    from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.workflows.selected import SelectedCluster
 
 ARCHIVE = "destroyed"  # next to the state directories of other clusters

@@ -16,14 +16,14 @@ from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.comparison import Effort
-from etcdpilot.model.diagnosis import Diagnosis
-from etcdpilot.model.evidence import DesiredState, HostEvidence
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.operations import OperationKind
-from etcdpilot.model.returned import ReturnedMember
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.observing.consumers import FILES, consumers_in, files_here, is_here, probes_in
 from etcdpilot.observing.evidence import look_at_members
 from etcdpilot.observing.external import require_permission
@@ -34,14 +34,14 @@ from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts, 
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-    from etcdpilot.model.answers import MemberStatus
-    from etcdpilot.model.auth_differences import AuthDifferences
-    from etcdpilot.model.cluster import ClusterSpec, MemberSpec, Roster
-    from etcdpilot.model.evidence import ClusterEvidence, MemberEvidence
-    from etcdpilot.model.files import Files
-    from etcdpilot.model.observation import HostObservation, Observation
-    from etcdpilot.model.plans import PlanningInput
-    from etcdpilot.model.recorded_state import RecordedState
+    from etcdpilot.model.etcd.answers import MemberStatus
+    from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Roster
+    from etcdpilot.model.spec.files import Files
+    from etcdpilot.model.state.auth_differences import AuthDifferences
+    from etcdpilot.model.state.observation import HostObservation, Observation
+    from etcdpilot.model.state.recorded_state import RecordedState
     from etcdpilot.workflows.opening import ClusterContext
 
     Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
@@ -128,7 +128,7 @@ async def diagnose_cluster(
     context: ClusterContext, earlier: Diagnosis | None = None, *, effort: Effort | None = None
 ) -> Diagnosis:
     """Of the cluster of a cluster file, including its hosts and the state directory."""
-    from etcdpilot.model.plans import PlanningInput
+    from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.recorded_state import remember
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
@@ -176,7 +176,7 @@ def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:
 
 async def look_at_hosts(context: ClusterContext, files: Files) -> Hosts:
     """Hosts that do not answer in time are left out, so that the others need not wait."""
-    from etcdpilot.model.files import FileSpec, Text
+    from etcdpilot.model.spec.files import FileSpec, Text
     from etcdpilot.observing.cluster import look
 
     of_consumers = FILES if context.wanted.abilities.has_separate_machines else ()
@@ -197,7 +197,7 @@ def observation_of(
     roster: Roster, evidence: ClusterEvidence, hosts: Hosts, recorded: RecordedState
 ) -> Observation:
     """As for a plan: a member counts as running if it answers a read."""
-    from etcdpilot.model.observation import EtcdObservation, Observation
+    from etcdpilot.model.state.observation import EtcdObservation, Observation
     from etcdpilot.observing.members import membership
 
     statuses = tuple((each.name, agreed_status(each)) for each in evidence.members)
@@ -237,10 +237,10 @@ def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidenc
 
 def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredState:
     from etcdpilot import planning
-    from etcdpilot.planning.building import hardware_shortcomings
-    from etcdpilot.planning.data import lost_data
-    from etcdpilot.planning.general_checks import OptOuts, plan_of
-    from etcdpilot.planning.open_operations import operation_refusals
+    from etcdpilot.planning.checks.data import lost_data
+    from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+    from etcdpilot.planning.commands.open_operations import operation_refusals
+    from etcdpilot.planning.converge.building import hardware_shortcomings
     from etcdpilot.state.journal import entries
     from etcdpilot.state.restores import begun
     from etcdpilot.state.runs import runs
@@ -277,8 +277,8 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
 
 
 async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDifferences | None:
-    from etcdpilot.model.auth_differences import auth_differences
-    from etcdpilot.model.users import AuthObservation
+    from etcdpilot.model.spec.users import AuthObservation
+    from etcdpilot.model.state.auth_differences import auth_differences
     from etcdpilot.observing.users import ask_whether_enabled, with_other_passwords
     from etcdpilot.state.restores import last_restore
 

@@ -6,15 +6,15 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, Dns
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec, Dns
 from etcdpilot.observing.names import look_at_names
-from etcdpilot.planning.names import name_findings, peers_in_dns
+from etcdpilot.planning.checks.names import name_findings, peers_in_dns
 from etcdpilot.workflows import looking, opening
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
-    from etcdpilot.model.names import NamesObservation
+    from etcdpilot.model.reports.names import NamesObservation
     from etcdpilot.workflows.selected import SelectedCluster
 
 

@@ -10,11 +10,11 @@ from itertools import pairwise
 from typing import NoReturn
 
 from etcdpilot.model.advice import mention
-from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.users import ROOT
-from etcdpilot.model.v2_api import OFF_BY_DEFAULT
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.v2_api import OFF_BY_DEFAULT
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.users import ROOT
 from etcdpilot.releases.etcdctl import (
     EtcdctlConnection,
     environment_for,

@@ -23,19 +23,19 @@ from etcdpilot.files.writing import write_again
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, LeftUnhealthy, StalePlanError
-from etcdpilot.model.events import Event, Planned
-from etcdpilot.model.learners import without_learners
-from etcdpilot.model.member_steps import AddLearner, RemoveMember
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.saved_plans import first_difference, without_reason
+from etcdpilot.model.etcd.learners import without_learners
+from etcdpilot.model.plans.events import Event, Planned
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.step_facts import Trait
-from etcdpilot.model.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
+from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning import unfinished
-from etcdpilot.planning.external import without_hosts
-from etcdpilot.planning.starting import is_housekeeping
-from etcdpilot.planning.verdict import verdict
+from etcdpilot.planning.commands.external import without_hosts
+from etcdpilot.planning.commands.starting import is_housekeeping
+from etcdpilot.planning.commands.verdict import verdict
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
@@ -55,9 +55,9 @@ from etcdpilot.workflows.unfinished import (
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
-    from etcdpilot.model.cluster import ClusterSpec
     from etcdpilot.model.errors import Problem
-    from etcdpilot.model.status import Status
+    from etcdpilot.model.reports.status import Status
+    from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 # plans that are made when the cluster keeps changing, for example because members are starting

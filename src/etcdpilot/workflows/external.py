@@ -10,8 +10,8 @@ from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, T
 from etcdpilot.etcd.errors import TlsProblem, Unavailable
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.cluster import ClientAccess
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.observing.external import FoundCluster, find_cluster
 
 OPTIONS = {

@@ -7,12 +7,12 @@ from dataclasses import replace
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import MemberSpec
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.operations import OpenOperation, OperationKind, ReplacedMember
-from etcdpilot.model.plans import Plan, PlanningInput
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning import external_members as planning
+from etcdpilot.planning.commands import external_members as planning
 from etcdpilot.workflows import looking
 from etcdpilot.workflows.opening import ClusterContext, LockedContext
 

@@ -29,9 +29,9 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed, LockLost
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.locks import Holder, Progress
-from etcdpilot.model.observation import EtcdObservation
-from etcdpilot.model.plans import Refusal
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.state.locks import Holder, Progress
+from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members import ask
 

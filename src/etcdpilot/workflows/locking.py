@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 from etcdpilot.applying.locking import HeldLock, interrupted, locked_hosts
 from etcdpilot.hosts.lock import Lock
-from etcdpilot.model.abilities import LockPlace
+from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.state.directory import LockedState, state_home
 from etcdpilot.state.lock import locked, owner_line
 from etcdpilot.state.records import CONTROLLER

@@ -8,18 +8,18 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.membership import MemberState
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import remember, remember_identity
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.schedules import apply_schedules_members
 from etcdpilot.workflows.opening import ClusterContext, new_identity
 
 if TYPE_CHECKING:
-    from etcdpilot.model.files import Files
     from etcdpilot.model.findings import Finding
-    from etcdpilot.model.plans import PlanningInput
+    from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.model.spec.files import Files
 
 
 SETTLED = (MemberState.VOTING, MemberState.DOWN)
@@ -27,7 +27,7 @@ SETTLED = (MemberState.VOTING, MemberState.DOWN)
 
 async def certificate_name_findings(context: ClusterContext) -> tuple[Finding, ...]:
     """Names for a start with DNS that are missing in installed certificates."""
-    from etcdpilot.planning.names import certificate_findings
+    from etcdpilot.planning.checks.names import certificate_findings
 
     if not context.wanted.encrypted:
         return ()
@@ -40,7 +40,7 @@ async def look(
 ) -> PlanningInput:
     """Ask etcd for its state, and every host for the files that its member should have, and for
     the `extra` ones; by default those of its scheduled backups."""
-    from etcdpilot.model.plans import PlanningInput
+    from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.cluster import observe
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules

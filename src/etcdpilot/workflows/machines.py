@@ -8,10 +8,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.codec import decode, encode
-from etcdpilot.model.files import Text
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import Text
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import guard_path
 from etcdpilot.rendering.local_script import script_path

@@ -10,9 +10,9 @@ from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, s
 from etcdpilot.files.reading import read_text
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import HostFailed, SpecError
-from etcdpilot.planning.membership import ABSENT
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.planning.converge.membership import ABSENT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows import cluster_file, external_members, opening, operations
@@ -23,7 +23,7 @@ from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.status import status_of_cluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.execute import Planner
     from etcdpilot.workflows.opening import LockedContext
 

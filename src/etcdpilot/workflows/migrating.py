@@ -14,8 +14,8 @@ from typing import Any
 from etcdpilot.clusterfile.edit import add_member, remove_member
 from etcdpilot.clusterfile.write import HostArgument, read_hosts
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.execute import Change, CurrentFile, Outcome
 from etcdpilot.workflows.machines import former_machines

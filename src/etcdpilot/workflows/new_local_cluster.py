@@ -42,7 +42,7 @@ def begin_local(
 
 def about_binary(binary: LocalBinary) -> Iterator[Advice]:
     """Which etcd a new cluster runs; and what to do about one that can lose data."""
-    from etcdpilot.model.releases import NEWEST, is_suitable
+    from etcdpilot.model.etcd.releases import NEWEST, is_suitable
 
     yield f"Using etcd {binary.version} {binary.source_text}"
     if not is_suitable(binary.version):

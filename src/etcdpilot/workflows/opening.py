@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, cast
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of, open_tunnels
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from etcdpilot.model.bootstrap import with_settled
-from etcdpilot.model.cluster import ClientAccess, ClusterSpec, Discovery
 from etcdpilot.model.errors import EtcdpilotError, Problem
-from etcdpilot.model.interfaces import unread, with_addresses
+from etcdpilot.model.spec.bootstrap import with_settled
+from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, Discovery
+from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState, StateFolder, state_home
@@ -26,9 +26,9 @@ from etcdpilot.workflows.machines import former_machines, with_kept_timers
 if TYPE_CHECKING:
     from etcdpilot.applying.locking import HeldLock
     from etcdpilot.etcd.cluster_connection import ClientConfig
-    from etcdpilot.model.locks import Holder
-    from etcdpilot.model.plans import Plan
-    from etcdpilot.model.steps import Step
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.state.locks import Holder
+    from etcdpilot.model.steps.steps import Step
     from etcdpilot.state.journal import Journal
 
 
@@ -141,8 +141,8 @@ async def open_external(
     Its name and its state directory `root` come from a cluster file. Without one, both are named
     after its ID.
     """
-    from etcdpilot.model.external import external_cluster
-    from etcdpilot.planning.external import for_external_cluster
+    from etcdpilot.model.spec.external import external_cluster
+    from etcdpilot.planning.commands.external import for_external_cluster
     from etcdpilot.workflows.external import open_members
 
     async with open_members(config) as (found, connection):

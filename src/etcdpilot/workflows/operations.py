@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, StalePlanError
-from etcdpilot.model.membership import MemberState
+from etcdpilot.model.state.membership import MemberState
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.workflows.bootstrap import settle_bootstrap
@@ -18,9 +18,9 @@ from etcdpilot.workflows.opening import RELEASE, ClusterContext, LockedContext, 
 from etcdpilot.workflows.returned import include_returned_hosts
 
 if TYPE_CHECKING:
-    from etcdpilot.model.cluster import ClusterSpec
-    from etcdpilot.model.events import Event
-    from etcdpilot.model.plans import Plan, PlanningInput
+    from etcdpilot.model.plans.events import Event
+    from etcdpilot.model.plans.plans import Plan, PlanningInput
+    from etcdpilot.model.spec.cluster import ClusterSpec
 
 
 async def plan(context: ClusterContext) -> Plan:
@@ -45,8 +45,8 @@ async def check_before_edit(context: ClusterContext, agreed: Plan, before: Clust
     """The checks of steps whose cure is a change of options, which needs the cluster file as it was
     `before`."""
     from etcdpilot.applying.v2_data import require_no_v2_data
-    from etcdpilot.model.release_steps import CheckStoredMembership
-    from etcdpilot.model.v2_api import REMOVED
+    from etcdpilot.model.etcd.v2_api import REMOVED
+    from etcdpilot.model.steps.release_steps import CheckStoredMembership
 
     if before.version is None or before.version.line >= REMOVED:
         return  # the step says how to set the file back
@@ -70,7 +70,7 @@ async def apply(
     await prepare(context, agreed)  # its work in the background goes on during the imports
     from etcdpilot.applying.engine import carry_out
     from etcdpilot.applying.executor import StepExecutor
-    from etcdpilot.model.events import Done, PlanBecameStale
+    from etcdpilot.model.plans.events import Done, PlanBecameStale
 
     context.state.keep_assumed()
     note_newcomers(context.wanted, context.state)
@@ -107,7 +107,7 @@ async def start(context: ClusterContext) -> Plan:
     Raises Refused for a cluster on real hosts that does not exist yet: it is built by `apply`,
     which asks.
     """
-    from etcdpilot.planning.starting import is_housekeeping, start_plan
+    from etcdpilot.planning.commands.starting import is_housekeeping, start_plan
 
     await settle_bootstrap(context)
     inputs = await look_at_whole_cluster(context)
@@ -141,7 +141,7 @@ async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -
     """The plan that restarts all members, or `only` these, one at a time, except those that this
     run has restarted."""
     from etcdpilot import planning
-    from etcdpilot.model.step_facts import Trait
+    from etcdpilot.model.steps.step_facts import Trait
 
     restarted = (step for step in context.done if Trait.RESTARTS in step.traits)
     done = frozenset(name for step in restarted for name in step.hosts)
@@ -160,7 +160,7 @@ async def move_leader(context: ClusterContext, to: str | None) -> Plan:
 def planned(context: ClusterContext, inputs: PlanningInput) -> Plan:
     from etcdpilot import planning
     from etcdpilot.applying.versions import source_refusals
-    from etcdpilot.model.steps import SaveSnapshot
+    from etcdpilot.model.steps.steps import SaveSnapshot
 
     if context.wanted.tls.issuer.provided_files is not None:
         from etcdpilot.observing.trust import with_trust

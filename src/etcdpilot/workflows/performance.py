@@ -17,10 +17,10 @@ from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.etcd.watch import Watcher
 from etcdpilot.model.advice import Command
-from etcdpilot.model.answers import WatchEvent
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.host_checks import percentile
-from etcdpilot.model.performance import Performance, Times
+from etcdpilot.model.etcd.answers import WatchEvent
+from etcdpilot.model.reports.host_checks import percentile
+from etcdpilot.model.reports.performance import Performance, Times
 
 PREFIX = "/etcdpilot/check-perf/"
 VALUE = b"x" * 1024

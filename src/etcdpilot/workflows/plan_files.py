@@ -18,10 +18,15 @@ from typing import TYPE_CHECKING
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import Archive, Directory
 from etcdpilot.model.errors import SpecError, StalePlanError
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.saved_plans import change_in, files_in, plan_from_document, plan_to_document
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.plans.saved_plans import (
+    change_in,
+    files_in,
+    plan_from_document,
+    plan_to_document,
+)
+from etcdpilot.model.spec.cluster import Archive, Directory
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows import cluster_file, opening
@@ -29,10 +34,10 @@ from etcdpilot.workflows.execute import Change
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.cluster import ClusterSpec
+    from etcdpilot.model.spec.cluster import ClusterSpec
 
     pass
-    from etcdpilot.model.upkeep_policy import AutomaticChange
+    from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 
 
 def digests_of_files(file: Path, wanted: ClusterSpec) -> dict[str, str]:

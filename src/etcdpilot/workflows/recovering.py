@@ -11,25 +11,29 @@ from pathlib import Path
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.hosts.local import LocalHost
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.restore_steps import PrepareData
-from etcdpilot.model.restoring import (
+from etcdpilot.model.etcd.revisions import BUMP
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.survivors import Survivor, losses, most_advanced
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.restoring import (
     DEFAULT_QUOTA,
     Restore,
     Restored,
     RestoreSource,
     identity_of,
 )
-from etcdpilot.model.revisions import BUMP
-from etcdpilot.model.survivors import Survivor, losses, most_advanced
+from etcdpilot.model.steps.restore_steps import PrepareData
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.comparing import Comparison, compared
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.observing.restoring import Terms, judged_source, known_clusters, require_unchanged
-from etcdpilot.planning.recovering import find_survivors, left_out_with_data, quorum_refusals
-from etcdpilot.planning.restoring import restore_plan
+from etcdpilot.planning.commands.recovering import (
+    find_survivors,
+    left_out_with_data,
+    quorum_refusals,
+)
+from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER

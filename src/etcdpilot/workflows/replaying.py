@@ -24,8 +24,8 @@ from etcdpilot.hosts.wal import commit_all, forget_snapshots_after
 from etcdpilot.hosts.wal_extent import has_all_entries_after
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.tables import read_progress
-from etcdpilot.model.deadlines import seconds_for
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.observing.causes import words_of
 
 READY_SECONDS = 120.0

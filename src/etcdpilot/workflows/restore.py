@@ -20,9 +20,9 @@ from etcdpilot.workflows.revisions import present_floor
 
 if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import Manifest
-    from etcdpilot.model.plans import Plan
-    from etcdpilot.model.restoring import Restore, RestoreSource
-    from etcdpilot.model.survivors import Survivor
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.survivors import Survivor
+    from etcdpilot.model.state.restoring import Restore, RestoreSource
     from etcdpilot.workflows.execute import Dialog
     from etcdpilot.workflows.opening import ClusterContext, LockedContext
     from etcdpilot.workflows.selected import SelectedCluster

@@ -13,9 +13,9 @@ from etcdpilot.observing.members import former_cluster_at
 from etcdpilot.workflows.machines import left_machines
 
 if TYPE_CHECKING:
-    from etcdpilot.model.cluster import MemberSpec
-    from etcdpilot.model.observation import HostObservation
-    from etcdpilot.model.returned import ReturnedMember
+    from etcdpilot.model.spec.cluster import MemberSpec
+    from etcdpilot.model.state.observation import HostObservation
+    from etcdpilot.model.state.returned import ReturnedMember
     from etcdpilot.workflows.opening import ClusterContext
 
 HOST_SECONDS = 10.0
@@ -37,7 +37,7 @@ async def look_at_old_hosts(
     context: ClusterContext, machines: tuple[MemberSpec, ...]
 ) -> dict[MemberSpec, HostObservation]:
     """Those of these machines that answer. Most are gone for good, so none is waited for long."""
-    from etcdpilot.model.files import FileSpec, Text
+    from etcdpilot.model.spec.files import FileSpec, Text
     from etcdpilot.observing.cluster import look
 
     former = tuple(dict.fromkeys((*context.wanted.former, *machines)))

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.backups.source import statuses_of
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.etcd.revisions import RevisionFloor, revision_by_clock
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.restoring import can_bump
-from etcdpilot.model.revisions import RevisionFloor, revision_by_clock
+from etcdpilot.model.state.restoring import can_bump
 from etcdpilot.state.records import FORMER, REVISION
 from etcdpilot.state.restores import has_switched, last_restore
 

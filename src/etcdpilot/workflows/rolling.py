@@ -9,7 +9,7 @@ from etcdpilot.workflows import operations
 from etcdpilot.workflows.execute import Change, Goal
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.opening import ClusterContext
 
 

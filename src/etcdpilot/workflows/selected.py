@@ -6,8 +6,8 @@ from pathlib import Path
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import Problem, SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from etcdpilot.model.plans import Plan
-from etcdpilot.model.space_steps import DefragmentMember
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning.space import Worth, defrag_plan, nospace_plan
+from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs
 from etcdpilot.workflows import looking
 from etcdpilot.workflows.execute import Change, Goal

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.glance import worst_at_a_glance
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.backups import interval_of
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.recorded_state import RecordedState
-from etcdpilot.model.status import Backups, Status
+from etcdpilot.model.reports.status import Backups, Status
+from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.observing.status import look_at_status
 from etcdpilot.state.directory import StateFolder
@@ -24,8 +24,8 @@ from etcdpilot.workflows.external import open_members
 from etcdpilot.workflows.returned import answering_on_left_hosts
 
 if TYPE_CHECKING:
-    from etcdpilot.model.health import Health
-    from etcdpilot.model.rotation import Rotation
+    from etcdpilot.model.reports.health import Health
+    from etcdpilot.model.state.rotation import Rotation
     from etcdpilot.workflows.opening import ClusterContext
 
 

@@ -23,11 +23,11 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.tables import read_progress
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
-from etcdpilot.model.restoring import RestoreSource
-from etcdpilot.model.revisions import RevisionFloor
-from etcdpilot.model.survivors import LogEnd, Survivor, most_advanced
+from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.reports.survivors import LogEnd, Survivor, most_advanced
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.restoring import RestoreSource
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.restoring import Terms, judge
 from etcdpilot.state.directory import StateFolder

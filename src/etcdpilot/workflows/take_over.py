@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import Busy, HostFailed, SpecError
-from etcdpilot.model.users import ROOT
+from etcdpilot.model.spec.users import ROOT
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.controller import begin_generation
 from etcdpilot.state.directory import StateFolder
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from etcdpilot.backups.interface import SnapshotStore, StoredFile
     from etcdpilot.libs.snapshot.values import Manifest
-    from etcdpilot.model.cluster import ClusterSpec, MemberSpec
+    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
 COMMAND = "state take-over"
 LARGEST = 64 * 2**20

@@ -7,18 +7,18 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.membership import MemberState
-from etcdpilot.model.operations import OpenOperation, OperationKind, ReplacedMember
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.observing.members import ask, membership, patience_with
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning.open_operations import Admission, admissions, operation_refusals
+from etcdpilot.planning.commands.open_operations import Admission, admissions, operation_refusals
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import KEPT_DATA
 from etcdpilot.state.restores import begun
 
 if TYPE_CHECKING:
-    from etcdpilot.model.membership import Membership
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.state.membership import Membership
     from etcdpilot.workflows.opening import ClusterContext, LockedContext
 
 

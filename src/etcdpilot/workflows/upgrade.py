@@ -11,13 +11,13 @@ from pathlib import Path
 
 from etcdpilot.clusterfile.edit import set_option, set_source_directory, set_version
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.cluster import Archive, ClusterSpec, Directory, Package, Wheel
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd_options import available
-from etcdpilot.model.releases import OLDEST_TO_UPGRADE
-from etcdpilot.model.v2_api import ENABLE_V2, loses_v2
-from etcdpilot.model.versions import Version
-from etcdpilot.planning.versions import good, releases_on_the_way
+from etcdpilot.model.etcd.etcd_options import available
+from etcdpilot.model.etcd.releases import OLDEST_TO_UPGRADE
+from etcdpilot.model.etcd.v2_api import ENABLE_V2, loses_v2
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory, Package, Wheel
+from etcdpilot.planning.checks.versions import good, releases_on_the_way
 from etcdpilot.releases.local_binaries import HERE, is_own_choice
 from etcdpilot.workflows.execute import Change, CurrentFile, Outcome
 from etcdpilot.workflows.opening import ClusterContext
@@ -132,7 +132,7 @@ def seen_from(folder: str, directory: str) -> str:
 def complete_release(text: str, wanted: ClusterSpec, directory: str | None) -> str:
     """The release itself, or for `3.6` the one in `directory`, or the newest one that is known.
     Raises SpecError for anything else."""
-    from etcdpilot.model.releases import NEWEST, RECOMMENDED
+    from etcdpilot.model.etcd.releases import NEWEST, RECOMMENDED
     from etcdpilot.releases.local_binaries import named
 
     if re.fullmatch(r"\d+\.\d+\.\d+", text):

@@ -10,7 +10,7 @@ import pytest
 
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import Denied, NotFound, Unsupported
-from etcdpilot.model.answers import Access, Permission, WatchEvent
+from etcdpilot.model.etcd.answers import Access, Permission, WatchEvent
 from tests.local.etcd.helping import eventually, restart_member, tls_of
 from tests.local.raw_etcd import RawCluster
 

@@ -14,7 +14,7 @@ from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import EtcdError, Unavailable, UnknownOutcome
 from etcdpilot.etcd.txn import Put
 from etcdpilot.etcd.watch import Watcher
-from etcdpilot.model.answers import WatchEvent
+from etcdpilot.model.etcd.answers import WatchEvent
 from tests.local.etcd.helping import eventually, leader_of, newest_release, restart_member, tls_of
 from tests.local.raw_etcd import RawCluster, free_ports
 

@@ -12,7 +12,7 @@ import pytest
 
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import OutOfSpace, Rejected, Unsupported
-from etcdpilot.model.answers import Alarm, AlarmType
+from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from tests.local.etcd.helping import eventually, leader_of
 from tests.local.raw_etcd import RawCluster
 

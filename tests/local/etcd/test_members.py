@@ -8,7 +8,7 @@ import pytest
 
 from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import NotFound, NotYet, Rejected, Unavailable
-from etcdpilot.model.answers import MemberAdded
+from etcdpilot.model.etcd.answers import MemberAdded
 from tests.local.etcd.helping import eventually
 from tests.local.raw_etcd import RawCluster
 

@@ -11,7 +11,7 @@ from etcdpilot import Client
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.etcd.txn import Delete, Put
 from etcdpilot.etcd.watch import Watcher
-from etcdpilot.model.answers import EventType, WatchEvent, WatchProgress
+from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 from tests.local.raw_etcd import RawCluster
 
 

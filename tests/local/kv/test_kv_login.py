@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpilot.etcd.client import Client
-from etcdpilot.model.answers import Access
+from etcdpilot.model.etcd.answers import Access
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.local.kv.helping import call_with_client, command, environment
 

@@ -20,7 +20,7 @@ from etcdpilot.features.cfssl.errors import CfsslError
 from etcdpilot.features.cfssl.issuing import generate, init_authority, load_signer, sign
 from etcdpilot.features.cfssl.looking import certificate_info
 from etcdpilot.features.cfssl.output import Output
-from etcdpilot.model.certificates import CertificateFacts
+from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.pki.reading import key_matches, read_certificate
 from tests.extent import LONG
 from tests.local.pki.real_cfssl import Cfssl, cfssl_or_skip

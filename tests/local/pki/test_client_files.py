@@ -20,11 +20,11 @@ from etcdpilot.applying.clients import issue_client, renew_clients
 from etcdpilot.applying.rotation import noted
 from etcdpilot.cli.pki.rotate_ca import trust_line
 from etcdpilot.files.writing import Owner, find_owner
-from etcdpilot.model.certificate_steps import AdvanceCaRotation
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.consumer_steps import RenewClients
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.rotation import RotationPhase
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.rotation import RotationPhase
+from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
+from etcdpilot.model.steps.consumer_steps import RenewClients
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.pki.client_options import ClientOptions

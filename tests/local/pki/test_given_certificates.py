@@ -11,17 +11,17 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.clusterfile.load import load
-from etcdpilot.model.certificates import AuthoritySpec, KeyKind, KeyUsage
-from etcdpilot.model.cluster import ClusterSpec
-from etcdpilot.model.files import FileObservation
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import Membership
-from etcdpilot.model.observation import EtcdObservation, HostObservation, Observation, Process
-from etcdpilot.model.recorded_state import RecordedState
+from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind, KeyUsage
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation, Process
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.given_certificates import with_given
 from etcdpilot.observing.trust import with_trust
 from etcdpilot.pki.authority import make_authority
-from etcdpilot.planning.given import given_refusals, given_warnings
+from etcdpilot.planning.checks.given import given_refusals, given_warnings
 from tests.doubles.simulated_host import SimulatedHost
 from tests.outside_ca import OutsideCa
 from tests.unit.clusters import planning_input

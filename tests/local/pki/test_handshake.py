@@ -14,15 +14,15 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from etcdpilot.model.certificates import (
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
+from etcdpilot.model.spec.certificates import (
     CLIENT_AUTHORITY,
     SERVER_AUTH,
     AuthoritySpec,
     CertificateSpec,
     Purpose,
 )
-from etcdpilot.model.errors import SpecError
-from etcdpilot.model.handshakes import HandshakeOutcome
 from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.authority import Authority, issue, make_authority
 from etcdpilot.pki.keys import key_pem, load_key

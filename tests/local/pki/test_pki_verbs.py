@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.features.cfssl.errors import CfsslError
-from etcdpilot.model.certificates import CertificateSpec
+from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.pki.keys import key_pem, load_key
 from etcdpilot.pki.reading import chain, read_certificate
 from lab import forking

@@ -12,10 +12,10 @@ import pytest
 
 from etcdpilot.applying.rotation import make_next, noted, ready_for
 from etcdpilot.files.writing import write_private
-from etcdpilot.model.certificate_steps import AdvanceCaRotation
-from etcdpilot.model.cluster import ClusterSpec
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.rotation import Rotation, RotationPhase
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.rotation import Rotation, RotationPhase
+from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.observing.recorded_state import authority, trusted
 from etcdpilot.pki.reading import key_matches
 from etcdpilot.state.declaring import PairRecords

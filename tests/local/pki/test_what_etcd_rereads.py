@@ -19,8 +19,8 @@ import pytest_asyncio
 
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import Client
-from etcdpilot.model.certificates import AuthoritySpec, CertificateSpec
-from etcdpilot.model.handshakes import HandshakeOutcome
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
+from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.authority import Authority, issue, make_authority
 from etcdpilot.pki.reading import read_certificate

@@ -9,7 +9,7 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.connection_problems import not_sent
 from etcdpilot.etcd.errors import TlsProblem
 from etcdpilot.etcd.methods import LEASE_KEEP_ALIVE, CallKind
-from etcdpilot.model.handshakes import HandshakeOutcome as Outcome
+from etcdpilot.model.reports.handshakes import HandshakeOutcome as Outcome
 from tests.simulation.world.api import EtcdApi
 from tests.simulation.world.calls import refusal
 from tests.simulation.world.host import NotSimulated

@@ -13,9 +13,9 @@ from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.shell import lock_lost_on
 from etcdpilot.hosts.survey import FoundEtcd
 from etcdpilot.libs.identifiers import cluster_id
-from etcdpilot.model import observation
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.files import FileObservation
+from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.state import observation
 from tests.simulation.world import raft
 from tests.simulation.world.machine import UNITS, Data, File, Service, StartFailed, Unit
 

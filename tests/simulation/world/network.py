@@ -3,9 +3,9 @@
 import asyncio
 from typing import NamedTuple
 
-from etcdpilot.model.handshakes import Handshake
-from etcdpilot.model.handshakes import HandshakeOutcome as Outcome
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.handshakes import Handshake
+from etcdpilot.model.reports.handshakes import HandshakeOutcome as Outcome
 from tests.simulation.world import raft, tls
 from tests.simulation.world.machine import Process
 

@@ -5,7 +5,7 @@ from urllib.parse import urlsplit
 import yaml
 
 from etcdpilot.hosts.login import SshLogin
-from etcdpilot.model.handshakes import HandshakeOutcome
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.rendering import consumer_commands as commands
 from tests.simulation.world.host import MemoryHost, files_on
 from tests.simulation.world.machine import File

@@ -4,7 +4,7 @@ from functools import lru_cache
 from urllib.parse import urlsplit
 
 from etcdpilot.libs.identifiers import cluster_id, member_id
-from etcdpilot.model.handshakes import HandshakeOutcome
+from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from tests.simulation.world.machine import Data, StartFailed
 from tests.simulation.world.store import Member, Store
 from tests.simulation.world.tls import handshake

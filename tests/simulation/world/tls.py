@@ -7,7 +7,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-from etcdpilot.model.handshakes import HandshakeOutcome as Outcome
+from etcdpilot.model.reports.handshakes import HandshakeOutcome as Outcome
 
 OF_CLIENT = {
     Outcome.WRONG_AUTHORITY: Outcome.CLIENT_OF_ANOTHER_AUTHORITY,

@@ -13,7 +13,7 @@ from etcdpilot.etcd import paging
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.paging import Pager
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.answers import Header, RangeResult
+from etcdpilot.model.etcd.answers import Header, RangeResult
 
 
 def read_all(keys, pager):

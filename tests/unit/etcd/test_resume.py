@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.etcd.watch import WAITING_ANSWERS, Interest, ResumePoint, Watcher
-from etcdpilot.model.answers import WatchEvent
+from etcdpilot.model.etcd.answers import WatchEvent
 
 Event = tuple[int, bytes]
 

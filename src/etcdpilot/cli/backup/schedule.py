@@ -17,7 +17,7 @@ from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting import read
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.restoring import V2_IS_NOT_SAVED
+from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
 from etcdpilot.workflows.selected import SelectedCluster, require_records
 
 RULES = {"": "last", "h": "hourly", "d": "daily", "w": "weekly"}  # by the unit of --keep

@@ -12,7 +12,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, columns, mark, more_about, size
 
 if TYPE_CHECKING:
-    from etcdpilot.model.host_checks import HostCheck, HostReport
+    from etcdpilot.model.reports.host_checks import HostCheck, HostReport
 
 
 LOADS = ("small", "medium", "large")
@@ -34,7 +34,7 @@ def hosts(call: Invocation, load: str) -> None:
     file, and compares them with what etcd recommends. Takes a few seconds. Exits with 1 if a
     member could not work there.
     """
-    from etcdpilot.model.hardware import Load
+    from etcdpilot.model.reports.hardware import Load
     from etcdpilot.workflows.check_hosts import check_hosts
     from etcdpilot.workflows.opening import open_cluster
 
@@ -76,7 +76,7 @@ def as_text(report: HostReport) -> str:
 
 
 def host_row(host: HostCheck) -> tuple[str, ...]:
-    from etcdpilot.model.host_checks import percentile
+    from etcdpilot.model.reports.host_checks import percentile
 
     machine = host.machine
     return (
@@ -98,7 +98,7 @@ def as_json(report: HostReport) -> str:
     from dataclasses import asdict
 
     from etcdpilot.console.documents import dump, finding_document
-    from etcdpilot.model.host_checks import percentile
+    from etcdpilot.model.reports.host_checks import percentile
 
     def measured(host: HostCheck) -> dict[str, Any]:
         times = {

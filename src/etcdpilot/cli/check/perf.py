@@ -13,7 +13,7 @@ from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, sh
 from etcdpilot.console.text import clean, columns, mark, size
 
 if TYPE_CHECKING:
-    from etcdpilot.model.performance import Performance, Times
+    from etcdpilot.model.reports.performance import Performance, Times
 
 
 @click.command()
@@ -44,8 +44,8 @@ def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     stops if writes become slow. Deletes its keys at the end. Exits with 1 if the cluster is too
     slow for the load.
     """
-    from etcdpilot.model.hardware import Load
-    from etcdpilot.model.performance import RATES
+    from etcdpilot.model.reports.hardware import Load
+    from etcdpilot.model.reports.performance import RATES
     from etcdpilot.workflows.performance import measure_performance
 
     chosen = call.choose_cluster()

@@ -16,7 +16,7 @@ from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 
 if TYPE_CHECKING:
-    from etcdpilot.model.handshakes import Handshake
+    from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.observing.certificate_files import CheckedFile
 
 
@@ -117,7 +117,7 @@ def as_text(checked: list[CheckedFile], handshakes: list[Handshake]) -> str:
 
 
 def file_lines(checked: CheckedFile) -> list[str]:
-    from etcdpilot.model.certificates import name_text
+    from etcdpilot.model.spec.certificates import name_text
 
     lines = []
     for facts in checked.certificates:
@@ -145,7 +145,7 @@ def as_json(checked: list[CheckedFile], handshakes: list[Handshake]) -> str:
 
 def file_document(checked: CheckedFile) -> dict[str, Any]:
     from etcdpilot.console.documents import finding_document
-    from etcdpilot.model.certificates import name_text
+    from etcdpilot.model.spec.certificates import name_text
 
     return {
         "file": str(checked.file),

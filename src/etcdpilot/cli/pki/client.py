@@ -18,8 +18,8 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
-    from etcdpilot.model.cluster import ClusterSpec
-    from etcdpilot.model.recorded_state import IssuedClient
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.recorded_state import IssuedClient
     from etcdpilot.pki.client_options import ClientOptions
 
 

@@ -12,12 +12,12 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Terminal, confirm, confirm_name, confirm_steps
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.consumer_steps import UpdateConsumer
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.opening import ClusterContext
 
 

@@ -20,7 +20,7 @@ from etcdpilot.console.invocation import (
 )
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.rotation import PHASES, RotationPhase
+from etcdpilot.model.state.rotation import PHASES, RotationPhase
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.ca_rotation import ClientTrust, RotationProgress

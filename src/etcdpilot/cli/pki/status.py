@@ -19,7 +19,7 @@ from etcdpilot.console.invocation import (
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.certificate_rows import CertificateReport
+    from etcdpilot.model.reports.certificate_rows import CertificateReport
 
 
 @click.command()

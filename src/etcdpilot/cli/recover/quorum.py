@@ -25,7 +25,7 @@ from etcdpilot.console.restores import (
     confirm_restore,
 )
 from etcdpilot.console.text import columns
-from etcdpilot.model.survivors import Survivor, most_advanced
+from etcdpilot.model.reports.survivors import Survivor, most_advanced
 
 
 @click.command()

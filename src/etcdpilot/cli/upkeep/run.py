@@ -21,7 +21,7 @@ from etcdpilot.console.endpoints import (
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.looking import find_diagnosis, once
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.maintenance import Task, TaskResult
+from etcdpilot.model.reports.maintenance import Task, TaskResult
 from etcdpilot.workflows.selected import SelectedCluster, require_records
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: boo
 
 
 def check(call: Invocation, chosen: SelectedCluster, *, scheduled: bool) -> NoReturn:
-    from etcdpilot.model.health import Health
+    from etcdpilot.model.reports.health import Health
     from etcdpilot.workflows.upkeep.access import LOG_IN, check_access
 
     access = Health(asyncio.run(check_access(maintained(chosen))))

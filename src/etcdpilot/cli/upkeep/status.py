@@ -18,7 +18,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 def status(call: Invocation) -> None:
     """Show what was done, what failed, what is proposed, and what is due next. Exits with 1 if
     something needs a person."""
-    from etcdpilot.planning.maintenance import intervals
+    from etcdpilot.planning.commands.maintenance import intervals
     from etcdpilot.workflows.upkeep.overview import overview_of
 
     chosen = call.select_cluster(needs_hosts=False)

@@ -13,7 +13,7 @@ from cryptography.x509.oid import AuthorityInformationAccessOID
 from etcdpilot.features.cfssl.errors import REQUEST, CfsslError
 from etcdpilot.features.cfssl.policies import BACKDATE, SigningProfile
 from etcdpilot.features.cfssl.requests import CfsslRequest
-from etcdpilot.model.certificates import KeyUsage
+from etcdpilot.model.spec.certificates import KeyUsage
 from etcdpilot.pki.authority import authority_key_identifier, issuer_key_identifier
 from etcdpilot.pki.keys import PrivateKey, signing_hash
 from etcdpilot.pki.names import extended_key_usage, key_usage

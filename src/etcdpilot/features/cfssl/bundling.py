@@ -14,7 +14,7 @@ from etcdpilot.features.cfssl.errors import (
 )
 from etcdpilot.features.cfssl.issuing import load_private_key
 from etcdpilot.features.cfssl.looking import certificates_in, go_time, signature_name
-from etcdpilot.model.certificates import DistinguishedName
+from etcdpilot.model.spec.certificates import DistinguishedName
 from etcdpilot.pki.keys import public_key_digest, traditional_key_pem
 from etcdpilot.pki.reading import climb, facts, pem
 

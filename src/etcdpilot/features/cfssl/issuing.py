@@ -29,8 +29,8 @@ from etcdpilot.features.cfssl.requests import (
     read_request,
     read_subject,
 )
-from etcdpilot.model.certificates import name_text
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import name_text
 from etcdpilot.pki.keys import PrivateKey, load_key, public_key_digest, traditional_key_pem
 from etcdpilot.pki.names import distinguished_name
 from etcdpilot.pki.reading import load_certificates

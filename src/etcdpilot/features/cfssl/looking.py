@@ -11,8 +11,8 @@ from cryptography import x509
 
 from etcdpilot.features.cfssl.errors import PARSE_CERTIFICATE, CfsslError
 from etcdpilot.features.cfssl.policies import read_policy
-from etcdpilot.model.certificates import CertificateFacts, DistinguishedName
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import CertificateFacts, DistinguishedName
 from etcdpilot.pki.reading import load_certificates, pem, read_certificate
 
 _SUBJECT_WORDS = {

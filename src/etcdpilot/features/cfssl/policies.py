@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 
 from etcdpilot.features.cfssl.documents import JsonObject
 from etcdpilot.features.cfssl.errors import CONFIGURATION, POLICY, CfsslError
-from etcdpilot.model.certificates import KeyUsage
+from etcdpilot.model.spec.certificates import KeyUsage
 from etcdpilot.pki.names import EXTENDED_USAGES
 
 KEY_USAGES = {

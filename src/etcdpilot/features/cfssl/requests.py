@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from etcdpilot.features.cfssl.documents import JsonObject
 from etcdpilot.features.cfssl.errors import KEY_GENERATION, REQUEST, REQUEST_INVALID, CfsslError
-from etcdpilot.model.certificates import KeyKind
+from etcdpilot.model.spec.certificates import KeyKind
 from etcdpilot.pki.keys import PrivateKey, make_key
 from etcdpilot.pki.names import NAME_PARTS
 

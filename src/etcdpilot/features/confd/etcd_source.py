@@ -9,7 +9,7 @@ from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.features.confd.source import HistoryLost, KeyUpdate, State, covers, outermost
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.model.answers import EventType
+from etcdpilot.model.etcd.answers import EventType
 
 # So many ranges are asked for at once; etcd answers them from one revision all the same.
 _AT_ONCE = 32

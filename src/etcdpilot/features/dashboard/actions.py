@@ -11,13 +11,13 @@ from urllib.parse import urlencode
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.rotation import PHASES
-from etcdpilot.model.space_steps import DefragmentMember
-from etcdpilot.model.steps import RestartMember
+from etcdpilot.model.state.rotation import PHASES
+from etcdpilot.model.steps.space_steps import DefragmentMember
+from etcdpilot.model.steps.steps import RestartMember
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.runs import RecordedRun
+    from etcdpilot.model.plans.runs import RecordedRun
     from etcdpilot.workflows.execute import Change
 
 WITHOUT_HOSTS = ("move-leader", "defrag")  # what can be done through etcd alone
@@ -168,7 +168,7 @@ async def change_for(action: Action, cluster: WatchedCluster) -> AsyncIterator[C
 
 
 def simple_change(action: Action) -> Change:
-    from etcdpilot.planning.space import Worth
+    from etcdpilot.planning.commands.space import Worth
     from etcdpilot.workflows import certificates, members, rolling, space
     from etcdpilot.workflows.ca_rotation import CaRotation
     from etcdpilot.workflows.execute import Change

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from etcdpilot.model.status import Status
+    from etcdpilot.model.reports.status import Status
 
 MOST = 500
 

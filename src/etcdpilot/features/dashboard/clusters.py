@@ -25,9 +25,9 @@ from etcdpilot.workflows.status import status_of_cluster
 if TYPE_CHECKING:
     from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.interface import SnapshotStore
-    from etcdpilot.model.certificate_rows import CertificateReport
-    from etcdpilot.model.diagnosis import Diagnosis
-    from etcdpilot.model.status import Status
+    from etcdpilot.model.reports.certificate_rows import CertificateReport
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.opening import ClusterContext
 
 LOOK_SECONDS, IDLE_SECONDS = 0.5, 10.0  # between two looks, with and without an open page

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from etcdpilot.model.answers import RangeResult
+    from etcdpilot.model.etcd.answers import RangeResult
 
 MOST = 200  # rows of one page
 SECONDS = 30.0

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.errors import EtcdpilotError
     from etcdpilot.model.findings import Finding
-    from etcdpilot.model.membership import Quorum
+    from etcdpilot.model.state.membership import Quorum
 
 # Address and title of the pages of a cluster, in the order of the menu.
 MENU = (

@@ -20,14 +20,14 @@ from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.dashboard.actions import Action, change_for
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
-from etcdpilot.model.runs import PlanOutline, outline
-from etcdpilot.model.saved_plans import without_secrets
+from etcdpilot.model.plans.runs import PlanOutline, outline
+from etcdpilot.model.plans.saved_plans import without_secrets
 from etcdpilot.state.runs import runs
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.events import Event
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.events import Event
+    from etcdpilot.model.plans.plans import Plan
     from etcdpilot.workflows.opening import ClusterContext
 
 MOST = 50  # proposals that are remembered

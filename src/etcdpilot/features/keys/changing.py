@@ -10,8 +10,8 @@ from etcdpilot.etcd.client import Client
 from etcdpilot.etcd.errors import EtcdError, NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Get, If, Put
 from etcdpilot.features.keys.export_lines import End, Head, LeaseLine, Line, Pair
-from etcdpilot.model.answers import Header, Lease, RangeResult
 from etcdpilot.model.errors import Refused
+from etcdpilot.model.etcd.answers import Header, Lease, RangeResult
 
 # etcd's own limits are 128 operations a transaction and 1.5 MiB a request, unless its options say
 # otherwise.

@@ -251,7 +251,7 @@ async def follow(
 ) -> None:
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.reading import watch as events
-    from etcdpilot.model.answers import WatchEvent
+    from etcdpilot.model.etcd.answers import WatchEvent
 
     last = 0
 

@@ -10,7 +10,7 @@ from etcdpilot.features.keys.export_lines import End, Head, LeaseLine, Line, Pai
 from etcdpilot.features.keys.tree import Branch, parts_of
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.answers import Header, WatchEvent
+from etcdpilot.model.etcd.answers import Header, WatchEvent
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import Client

@@ -16,7 +16,7 @@ from etcdpilot.console.text import plural, printable, size
 from etcdpilot.console.values import HIDDEN, read, value_lines
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import KubernetesObject
-from etcdpilot.model.answers import EventType, Header, WatchEvent
+from etcdpilot.model.etcd.answers import EventType, Header, WatchEvent
 
 if TYPE_CHECKING:
     from etcdpilot.features.keys.changing import Imported

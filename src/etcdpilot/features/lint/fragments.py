@@ -12,7 +12,7 @@ from enum import Enum
 
 from etcdpilot.features.lint.shell import Scanner
 from etcdpilot.features.lint.texts import Document, Place
-from etcdpilot.model.etcd_options import option
+from etcdpilot.model.etcd.etcd_options import option
 
 
 class Kind(Enum):

@@ -9,8 +9,8 @@ from etcdpilot.features.lint.releases import Releases, named
 from etcdpilot.features.lint.settings import EtcdStart, Setting, Source
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.etcd_option_table import Option, OptionKind
-from etcdpilot.model.etcd_options import (
+from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind
+from etcdpilot.model.etcd.etcd_options import (
     BY_NAME,
     available,
     check_together,
@@ -20,9 +20,9 @@ from etcdpilot.model.etcd_options import (
     translated,
     why_unavailable,
 )
-from etcdpilot.model.etcd_values import nanoseconds
+from etcdpilot.model.etcd.etcd_values import nanoseconds
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.versions import Version
 
 GO_BOOLEANS = ("1", "t", "T", "TRUE", "true", "True", "0", "f", "F", "FALSE", "false", "False")
 NUMBERS = (

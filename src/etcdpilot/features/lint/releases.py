@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from etcdpilot.model.releases import RECOMMENDED
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.releases import RECOMMENDED
+from etcdpilot.model.etcd.versions import Version
 
 Releases = tuple[Version, ...]
 

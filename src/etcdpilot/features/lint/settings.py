@@ -10,9 +10,9 @@ from enum import Enum
 from etcdpilot.features.lint.fragments import Fragment
 from etcdpilot.features.lint.shell import Word
 from etcdpilot.features.lint.texts import Edit, Place, Statement
-from etcdpilot.model.etcd_option_table import OptionKind
-from etcdpilot.model.etcd_options import option
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.etcd_option_table import OptionKind
+from etcdpilot.model.etcd.etcd_options import option
+from etcdpilot.model.etcd.versions import Version
 
 # $VARIABLE, $(command), {{ template }}, %H of systemd, <your address>, ##ADDRESS##, {address}
 PLACEHOLDER = re.compile(r"[$`#{}<>…]|%[A-Za-z]|\.\.\.")

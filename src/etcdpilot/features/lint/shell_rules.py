@@ -10,9 +10,9 @@ from etcdpilot.features.lint.releases import Releases, failing, named
 from etcdpilot.features.lint.starts import ShellCommand, Texts
 from etcdpilot.features.lint.texts import Document, Edit, LintFinding, Place
 from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.etcd.releases import choices, flaws_of, recommended, warnings_when_building
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.releases import choices, flaws_of, recommended, warnings_when_building
-from etcdpilot.model.versions import Version
 
 DOWNLOAD = re.compile(r"releases/download/v(3\.\d+\.\d+)|\bETCD_(?:VERSION|VER)=v?(3\.\d+\.\d+)")
 ARCHIVE = re.compile(r"\betcd-v(3\.\d+\.\d+)")

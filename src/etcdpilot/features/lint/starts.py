@@ -32,7 +32,7 @@ from etcdpilot.features.lint.units import (
     variable_setting,
     variables_in,
 )
-from etcdpilot.model.versions import Version
+from etcdpilot.model.etcd.versions import Version
 
 WRAPPERS = ("sudo", "nohup", "exec", "env", "time", "nice")
 USER_OPTIONS = ("-u", "-g", "--user", "--group")  # of sudo, with the user in the next word

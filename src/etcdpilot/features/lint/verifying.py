@@ -22,7 +22,7 @@ from etcdpilot.features.lint.starts import Texts
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
 from etcdpilot.features.lint.units import command_words, read_unit, variables_in
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.etcd_options import option
+from etcdpilot.model.etcd.etcd_options import option
 
 RESET = "Environment="  # without a value, it drops all variables before it
 

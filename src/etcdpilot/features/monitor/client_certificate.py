@@ -11,7 +11,7 @@ from etcdpilot.applying.client_files import issued_certificate
 from etcdpilot.features.monitor.scraping import ClientFiles
 from etcdpilot.files.writing import Owner, find_owner
 from etcdpilot.pki.client_options import ClientOptions
-from etcdpilot.planning.certificates import is_running_out
+from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.state.clients import issued_clients, issued_to
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.certificates import issue_client

@@ -21,7 +21,7 @@ from etcdpilot.files.writing import write_private
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
-from etcdpilot.model.progress import ignore, listener
+from etcdpilot.model.reports.progress import ignore, listener
 
 HOUR, DAY = 3600.0, 86400.0
 SHARE_OF_TIME = 0.002  # in which members are read for the comparison

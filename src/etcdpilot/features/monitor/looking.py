@@ -24,8 +24,8 @@ from etcdpilot.diagnosing.forecast import days_until_full
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.comparison import Effort, comparable
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.comparison import Effort, comparable
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.sizes import record_size
 from etcdpilot.workflows import certificates, opening
@@ -37,9 +37,9 @@ from etcdpilot.workflows.diagnose import (
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.certificate_rows import CertificateRow
-    from etcdpilot.model.diagnosis import Diagnosis
     from etcdpilot.model.findings import Finding
+    from etcdpilot.model.reports.certificate_rows import CertificateRow
+    from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.workflows.opening import ClusterContext
 
 Value = TypeVar("Value")

@@ -11,14 +11,14 @@ from prometheus_client.core import GaugeMetricFamily
 from etcdpilot.console.advice import shown
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.answers import AlarmType
-from etcdpilot.model.codes import EXPLANATIONS
+from etcdpilot.model.codes.codes import EXPLANATIONS
+from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.sentences import clean
 
 if TYPE_CHECKING:
-    from etcdpilot.model.certificate_rows import CertificateRow
-    from etcdpilot.model.diagnosis import Diagnosis
+    from etcdpilot.model.reports.certificate_rows import CertificateRow
+    from etcdpilot.model.reports.diagnosis import Diagnosis
 
 # What an alert is called depends on whether something is broken, or only may break.
 SEVERITIES = {

@@ -10,10 +10,10 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, bracketed
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy
-from etcdpilot.model.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.interfaces import is_unread
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.interfaces import is_unread
 
 ANY_ADDRESS = ("0.0.0.0", "::")
 

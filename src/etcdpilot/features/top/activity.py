@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from etcdpilot.console.status import ago
-from etcdpilot.model.runs import RecordedRun
+from etcdpilot.model.plans.runs import RecordedRun
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import runs
 

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.forecast import days_until_full, growth
 from etcdpilot.features.top.sampling import MemberSample, PrefixWrites, Sample
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.evidence import MemberMetrics
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.membership import Quorum
-from etcdpilot.model.restoring import DEFAULT_QUOTA
+from etcdpilot.model.reports.evidence import MemberMetrics
+from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 
 if TYPE_CHECKING:
     from etcdpilot.diagnosing.forecast import Sizes

@@ -20,8 +20,8 @@ from etcdpilot.observing.metrics import read_metrics
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import Client
     from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.model.answers import MemberStatus
-    from etcdpilot.model.evidence import MemberMetrics
+    from etcdpilot.model.etcd.answers import MemberStatus
+    from etcdpilot.model.reports.evidence import MemberMetrics
 
 ANSWER_SECONDS = 1.5
 COUNTED_SECONDS = 10

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from etcdpilot.files.permissions import find_weakness, own_code, user_name
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.backups import DAILY
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.backups import DAILY
 from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import (
@@ -116,7 +116,7 @@ def backup_job(chosen: SelectedCluster, schedule: str) -> Job:
 
 
 def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
-    from etcdpilot.planning.maintenance import default_schedule
+    from etcdpilot.planning.commands.maintenance import default_schedule
 
     schedule = schedule or default_schedule(chosen.wanted)
     job = job_for(chosen, upkeep_timer(chosen.wanted.name), ("upkeep", "run"), schedule)

@@ -7,7 +7,7 @@ import secrets
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.health import Proof
+from etcdpilot.model.reports.health import Proof
 from etcdpilot.state.directory import StateFolder
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
-from etcdpilot.model.health import SAME_DATA
-from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
+from etcdpilot.model.reports.health import SAME_DATA
+from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.upkeep_policy import Action, AutomaticChange
-from etcdpilot.planning.maintenance import due_tasks, intervals
+from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
+from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
+from etcdpilot.planning.commands.maintenance import due_tasks, intervals
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 from etcdpilot.files.permissions import is_trusted, require_private, require_trusted
 from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
 from etcdpilot.model.errors import EtcdpilotError, SpecError
-from etcdpilot.model.maintenance import Outcome, Task, TaskResult
+from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult
 from etcdpilot.model.sentences import clean
-from etcdpilot.planning.notices import new_notices
+from etcdpilot.planning.commands.notices import new_notices
 from etcdpilot.releases.local_binaries import programs_on_path
 from etcdpilot.state.upkeep import NOTICES, TASKS, read_proposals
 
 if TYPE_CHECKING:
-    from etcdpilot.model.notices import Notice, NotifySpec
+    from etcdpilot.model.spec.notices import Notice, NotifySpec
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 PATIENCE = 60.0  # seconds for one message

@@ -11,8 +11,8 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import TASKS, read_proposals
 
 if TYPE_CHECKING:
-    from etcdpilot.model.maintenance import UpkeepRecord
-    from etcdpilot.model.upkeep_policy import Proposal
+    from etcdpilot.model.reports.maintenance import UpkeepRecord
+    from etcdpilot.model.spec.upkeep_policy import Proposal
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,11 +6,11 @@ from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge
-from etcdpilot.model.maintenance import Outcome, Task, TaskResult, Trouble
-from etcdpilot.model.upkeep_policy import Action, AutomaticChange, ChangeHistory
+from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
+from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
 from etcdpilot.observing.evidence import others_reach
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning.repairs import (
+from etcdpilot.planning.commands.repairs import (
     changes_to_make,
     find_problems,
     free_spares,

@@ -13,14 +13,14 @@ from etcdpilot.clusterfile import edit as edit_file
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, mention
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.space_steps import CompactHistory
-from etcdpilot.model.upkeep_policy import Action, AutomaticChange, MadeChange, UpkeepPolicy
+from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, MadeChange, UpkeepPolicy
+from etcdpilot.model.steps.space_steps import CompactHistory
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning import unfinished
-from etcdpilot.planning.general_checks import plan_of
-from etcdpilot.planning.maintenance import reason_to_wait
-from etcdpilot.planning.repairs import (
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.commands.maintenance import reason_to_wait
+from etcdpilot.planning.commands.repairs import (
     find_problems,
     is_still_dead,
     other_changes,
@@ -33,10 +33,10 @@ from etcdpilot.workflows.execute import Change, CurrentFile, Goal, Origin
 from etcdpilot.workflows.machines import note_second_replacement
 
 if TYPE_CHECKING:
-    from etcdpilot.model.cluster import ClusterSpec
-    from etcdpilot.model.diagnosis import Diagnosis
-    from etcdpilot.model.events import Event
-    from etcdpilot.model.plans import Plan
+    from etcdpilot.model.plans.events import Event
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.workflows.execute import Dialog, Outcome
     from etcdpilot.workflows.opening import ClusterContext
 
@@ -255,7 +255,7 @@ def abandoned(name: str) -> Refused:
 
 async def defragment_if_possible(context: ClusterContext) -> Plan:
     """Without refusals if nothing is to be done anyway."""
-    from etcdpilot.planning.space import Worth
+    from etcdpilot.planning.commands.space import Worth
     from etcdpilot.workflows import space
 
     found = await space.defragment(context, Worth())

@@ -19,11 +19,11 @@ from etcdpilot.features.dashboard.layout import (
     table,
 )
 from etcdpilot.model.advice import Command
-from etcdpilot.model.rotation import RotationPhase
+from etcdpilot.model.state.rotation import RotationPhase
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.certificate_rows import CertificateReport, CertificateRow
+    from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 
 HEAD = ("Certificate", "Where", "Purpose", "Expires", "State")
 MEANINGS = {

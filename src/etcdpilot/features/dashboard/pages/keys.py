@@ -16,8 +16,8 @@ from etcdpilot.features.dashboard.key_tree import Entry, Level, list_level
 from etcdpilot.features.dashboard.layout import Page, address, label, not_yet, table
 from etcdpilot.libs.kubernetes import read_stored
 from etcdpilot.model.advice import Command
-from etcdpilot.model.answers import EventType, WatchEvent
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.etcd.answers import EventType, WatchEvent
 from etcdpilot.observing.key_history import history
 
 if TYPE_CHECKING:

@@ -18,14 +18,14 @@ from etcdpilot.features.dashboard.layout import (
 )
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
+from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.releases import NEWEST
 from etcdpilot.workflows.upgrade import has_own_directory
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.evidence import MemberEvidence
-    from etcdpilot.model.status import MemberRow, Status
+    from etcdpilot.model.reports.evidence import MemberEvidence
+    from etcdpilot.model.reports.status import MemberRow, Status
 
 HEAD = ("Member", "Role", "Log entries behind", "Disk sync", "Version", "Database", "Host", "Zone")
 

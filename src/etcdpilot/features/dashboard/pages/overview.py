@@ -26,12 +26,12 @@ from etcdpilot.features.dashboard.layout import (
 from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.restoring import DEFAULT_QUOTA
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.certificate_rows import CertificateRow
+    from etcdpilot.model.reports.certificate_rows import CertificateRow
 
 SOON_DAYS, FARTHEST_DAYS = 30, 3650
 

@@ -24,7 +24,7 @@ from etcdpilot.features.dashboard.proposals import Planner, Proposal
 from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress
+from etcdpilot.model.plans.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import read_run, runs
 

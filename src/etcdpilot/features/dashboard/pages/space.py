@@ -20,7 +20,7 @@ from etcdpilot.model.errors import EtcdpilotError
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import Client
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.model.status import MemberRow
+    from etcdpilot.model.reports.status import MemberRow
 
 SAMPLED = 40  # values of each folder, to estimate its size
 AT_ONCE = 6

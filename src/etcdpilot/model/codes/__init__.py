@@ -1,0 +1,1 @@
+"""The codes in messages, and their explanations."""

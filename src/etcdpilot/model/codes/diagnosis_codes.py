@@ -1,0 +1,484 @@
+"""The codes of `doctor`: what it found, why it matters and what to do. See codes.py for the others.
+
+CLU: members and quorum. DATA: keys and space. DISK, HOST: machines. VER: releases. BAK: backups.
+TOOL: the cluster file. CONS: programs that use the cluster. AUTH: access.
+"""
+
+from __future__ import annotations
+
+from etcdpilot.model.advice import Command, mention
+from etcdpilot.model.codes.explanation import Explanation
+
+DIAGNOSES: dict[str, Explanation] = {
+    "CLU-001": Explanation(
+        "Endpoints belong to different clusters",
+        "The members answer with different cluster IDs. Often one machine was started again with an empty data "
+        "directory and `initial-cluster-state: new`, and formed a cluster of its own.",
+        "Every member looks healthy by itself, but each cluster has its own keys. Clients write to one and read from the "
+        "other.",
+        "Decide which cluster holds the right data; usually it is the one with the majority. Save a backup of the other, "
+        "stop it, and add its machine to the right cluster as a new member with an empty data directory.",
+    ),
+    "CLU-002": Explanation(
+        "Two clusters have the same identity",
+        "Two members lead at the same time. They have the same cluster ID, but are separate clusters, because both were "
+        "started with `--force-new-cluster`.",
+        "Each accepts writes that the other never gets.",
+        "Keep the member with the newest data. Stop the other, rename its data directory, and add it again.",
+    ),
+    "CLU-003": Explanation(
+        "The cluster has no quorum",
+        "Only a minority of the voting members works. etcd needs a majority: 2 of 3, or 3 of 5.",
+        "etcd accepts no writes, and no reads that have to be up to date.",
+        "Start the members that are down. Do not restart the others. Without a majority, a restarted member "
+        "cannot be backed up. If most machines are gone for good, use "
+        + Command("recover quorum")
+        + ".",
+    ),
+    "CLU-004": Explanation(
+        "A member is down",
+        "A member of the cluster does not answer, and no other member has a connection to it.",
+        "The cluster survives fewer failures. With three members, one more failure stops all writes.",
+        "Start it with "
+        + Command("apply")
+        + ", which also names the cause if it does not start. If its machine is gone for good: "
+        + Command("member replace NAME --host HOST")
+        + ".",
+    ),
+    "CLU-005": Explanation(
+        "The number of voting members is not a good one",
+        "The cluster has a single voting member, or an even number of them.",
+        "A single member survives no failure. Four members survive one failure, like three, but have one more machine "
+        "that can fail.",
+        "Use three or five members: " + Command("member add NAME HOST") + ".",
+    ),
+    "CLU-006": Explanation(
+        "A member was added but has never started",
+        "The member list has an entry without a name. Such an entry remains when the new etcd could not start, or when "
+        "its peer URL was mistyped.",
+        "No other member can join. If the entry counts as a voter, the cluster survives fewer failures.",
+        "Start it if its address is right. Otherwise remove it with "
+        + Command("member remove ID")
+        + ".",
+    ),
+    "CLU-007": Explanation(
+        "A member remains a learner",
+        "A new member copies the data as a learner, and gets a vote afterwards. This one was not promoted, does not "
+        "answer, or does not catch up.",
+        "etcd accepts one learner at a time, so no other member can join. A learner has no vote.",
+        "If it has caught up, promote it with "
+        + Command("member promote")
+        + ". Otherwise look at its log, or remove it with "
+        + Command("member remove NAME")
+        + ".",
+    ),
+    "CLU-009": Explanation(
+        "A removed member still runs",
+        "An etcd answers at this address, but the cluster does not list it as a member.",
+        "Clients that still use it get old values.",
+        "Stop it, disable its service and rename its data directory. Remove its address from the clients.",
+    ),
+    "CLU-010": Explanation(
+        "Several members can fail together",
+        "Too many voters share one machine, hypervisor, disk or zone. If it fails, the cluster loses its quorum.",
+        "Three members on one machine are no safer than one member.",
+        "Move members, so that no single failure takes half of the voters or more.",
+    ),
+    "CLU-011": Explanation(
+        "Two members cannot reach each other",
+        "Both members run and pass their health checks, but cannot connect to each other.",
+        "In a cluster of three members, the cluster stops if the third one fails.",
+        "Check the firewall between the two hosts (port 2380), their peer certificates with "
+        + Command("pki status")
+        + ", and the peer URLs in the member list.",
+    ),
+    "CLU-012": Explanation(
+        "The leader changes often",
+        "etcd elected several new leaders within a short time, or one every hour.",
+        "Writes are not possible during an election. Programs that wait for etcd may fail over or restart.",
+        "Look for slow disks, a slow network, and machines that are overloaded or paused, such as by live migration.",
+    ),
+    "CLU-013": Explanation(
+        "The leader has the slowest disk",
+        "Another member writes its log several times faster than the leader.",
+        "Every write waits for the leader's disk. etcd does not move the leadership to a faster member by itself.",
+        "Move it by hand: "
+        + Command("member move-leader NAME")
+        + ". Then find out why the disk is slow.",
+    ),
+    "CLU-014": Explanation(
+        "A member runs with --force-new-cluster",
+        "The option is meant for one start after a lost quorum. It is still in the service or manifest.",
+        "At its next restart, the member removes all others and goes on alone.",
+        "Remove the option from the service before anything restarts.",
+    ),
+    "CLU-015": Explanation(
+        "Pre-vote is switched off",
+        "The member runs with `--pre-vote=false`.",
+        "When it returns after a network failure, it forces an election, and writes pause.",
+        "Remove the option, and restart the member.",
+    ),
+    "CLU-016": Explanation(
+        "A member would start a cluster of its own",
+        "The member was started with `initial-cluster-state: new` and with itself as the only initial member. kubeadm "
+        "leaves these settings on the first machine.",
+        "If its data directory is lost, it starts a new, empty cluster, and clients write to two clusters without noticing.",
+        "Set `initial-cluster-state: existing`. etcd reads it only when it starts without data.",
+    ),
+    "CLU-018": Explanation(
+        "A member runs, but cannot be used from here",
+        "Other members have a connection to it, but this machine cannot reach its client URL.",
+        "Clients on this machine cannot use the member.",
+        "Set `advertise-client-urls` to an address that clients reach, or correct the firewall.",
+    ),
+    "CLU-019": Explanation(
+        "The network between members is slow",
+        "One of ten round trips between two members takes longer than 50 ms.",
+        "Every write needs a round trip to a majority. Heartbeats that arrive late cause elections.",
+        "Put the members closer together, or raise `heartbeat-interval` and `election-timeout` on all of them.",
+    ),
+    "CLU-020": Explanation(
+        "Writes are waiting",
+        "More than 100 writes wait until a majority has confirmed them.",
+        "Clients time out. From 5000 on, etcd refuses new writes.",
+        "Find the client that writes so much, or give the members faster disks.",
+    ),
+    "CLU-021": Explanation(
+        "Members have different timeouts",
+        "`heartbeat-interval` or `election-timeout` differ between members.",
+        "The member with the shortest timeout starts elections although the leader works.",
+        "Set the same values on all members, and restart them one at a time.",
+    ),
+    "CLU-022": Explanation(
+        "No member can be reached",
+        "All endpoints failed. The members are down, or they reject this client.",
+        "Other checks are not possible.",
+        "The message names the reason for each endpoint. For example, nothing listens there, the certificate is wrong, "
+        "or the URL has http instead of https. Run the command on the host of a member to rule out the network.",
+    ),
+    "CLU-023": Explanation(
+        "An endpoint does not belong to any member",
+        "One of the endpoints that were given does not answer, and no member of the cluster advertises it.",
+        "Clients that try it first have to wait. Once all other endpoints in a client's list are gone, the client does "
+        "not find the cluster any more.",
+        "Correct the list of endpoints, in your command or cluster file and in your clients. "
+        + Command("env")
+        + " prints the endpoints of the present members.",
+    ),
+    "CLU-024": Explanation(
+        "A member advertises localhost",
+        "Its `advertise-client-urls` name `localhost` or `0.0.0.0`.",
+        "Clients that ask the cluster for its members, such as Patroni, then look for etcd on their own machine.",
+        "Set `advertise-client-urls` to the address of its host, and restart the member.",
+    ),
+    "CLU-025": Explanation(
+        "The host of a former member is back",
+        "A member was removed or replaced while its host was off, so etcd is still installed there.",
+        "It may start at every boot, although it does not belong to the cluster any more.",
+        "Free the host: "
+        + Command("destroy --host HOST")
+        + ". If the host hangs at boot because it waits for etcd, this command also lets the boot continue.",
+    ),
+    "CLU-026": Explanation(
+        "A member does not answer reads",
+        "The member runs, but does not keep up with the majority. Often its disk hangs. Its health checks and its metrics "
+        "may still look good.",
+        "Clients that use it get errors, and the cluster survives fewer failures.",
+        "Look at its host: `dmesg` shows errors of the disk. Then check its connection to the other members.",
+    ),
+    "CLU-027": Explanation(
+        "Members from before a restore or recovery are back",
+        "Their hosts could not be reached during `restore` or `recover quorum`, so they still have the old data and "
+        "the old cluster ID.",
+        "If they are a majority of the old cluster, they accept writes that this cluster never gets.",
+        Command("apply")
+        + " stops them and renames their data. Those that the cluster file names join as new members. Writes that "
+        "the old cluster has accepted meanwhile are only in the renamed data.",
+    ),
+    "DATA-001": Explanation(
+        "A member has lost its data",
+        "The member is in the member list and does not run. Its data directory is empty, or contains older data than "
+        "before.",
+        "A member that starts like this can help elect a leader that lacks confirmed writes. These writes would be lost, "
+        "without any alarm.",
+        "Do not start it. "
+        + Command("member replace NAME")
+        + " puts an empty member in its place.",
+    ),
+    "DATA-002": Explanation(
+        "Members hold different data",
+        "At the same revision, members have different hashes of their data.",
+        "What a client reads depends on the member that it asks. etcd notices this only if its corruption checks are "
+        "enabled. By default they are not.",
+        "Save a backup of every member. Then replace the member that differs from the majority: "
+        + Command("member replace NAME")
+        + ".",
+    ),
+    "DATA-003": Explanation(
+        "Members have different revisions",
+        "Two members have applied the same log entries, but count different revisions.",
+        "That is possible only if their data differ.",
+        "Save a backup of every member, compare them with "
+        + Command("backup diff BEFORE AFTER")
+        + ", and replace the member that is wrong.",
+    ),
+    "DATA-004": Explanation(
+        "etcd has raised the alarm CORRUPT",
+        "etcd compared its members and found different data.",
+        "The cluster refuses writes until the alarm is disarmed.",
+        Command("health")
+        + " shows which member differs. Remove it with "
+        + Command("member remove NAME")
+        + ". Then run "
+        + Command.shell("etcdctl alarm disarm")
+        + ", and add the member again with "
+        + Command("member add NAME HOST")
+        + ".",
+    ),
+    "DATA-005": Explanation(
+        "The database is full",
+        "A member has reached `quota-backend-bytes`, and etcd has raised the alarm NOSPACE.",
+        "The cluster refuses writes; reads and deletions work. The alarm remains even if there is room again.",
+        Command("recover nospace") + " frees space and disarms the alarm.",
+    ),
+    "DATA-006": Explanation(
+        "The database is nearly full",
+        "A member's database fills more than 75 % of `quota-backend-bytes`.",
+        "At the quota the whole cluster refuses writes.",
+        "If much of the database is free space: "
+        + Command("defrag")
+        + ". Otherwise delete keys, let etcd compact its history more often, or raise the quota.",
+    ),
+    "DATA-007": Explanation(
+        "Much of the database is free space",
+        "At least 100 MiB and 45 % of the file are free. etcd reuses this space, but does not return it.",
+        "It counts towards the quota, and makes backups and restarts slower.",
+        Command("defrag") + " returns it, one member at a time.",
+    ),
+    "DATA-008": Explanation(
+        "The history is not compacted",
+        "etcd has kept every old value for more than 100,000 revisions.",
+        "The database grows until it is full.",
+        "Set `auto-compaction-mode: periodic` and `auto-compaction-retention: 1h`. In a cluster of Kubernetes, the API "
+        "server compacts every five minutes: check that it runs.",
+    ),
+    "DATA-009": Explanation(
+        "A member runs with --unsafe-no-fsync",
+        "The member confirms writes before they are on its disk.",
+        "A power cut loses confirmed writes, and can damage the data.",
+        "Remove the option, and restart the member.",
+    ),
+    "DATA-011": Explanation(
+        "The quota is larger than recommended",
+        "`quota-backend-bytes` is more than 8 GiB.",
+        "Members with a large database take long to start, to join and to recover.",
+        "Lower the quota, and keep large or numerous values somewhere else.",
+    ),
+    "DATA-012": Explanation(
+        "The disk is nearly full",
+        "The disk of the data directory has less room than etcd needs for its log and for a second copy of the database.",
+        "etcd stops when its disk is full. Without room for a copy, a database cannot be defragmented.",
+        "Delete what does not belong to etcd from this disk, or enlarge it.",
+    ),
+    "DISK-002": Explanation(
+        "A disk is slow",
+        "One of a hundred writes to the log takes longer than 16 ms, or one of a hundred commits longer than 32 ms.",
+        "Every write waits for the disks. When they stall for a second, the cluster elects a new leader.",
+        "Give etcd an SSD that nothing else uses. On a virtual machine, check the storage of the hypervisor, and the "
+        "limits that it sets.",
+    ),
+    "DISK-003": Explanation(
+        "The data is on a file system that does not suit etcd",
+        "The data directory is in memory (tmpfs), or on a network file system.",
+        "Data in memory is gone after a restart of the machine. Over a network every write is slow, and etcd may fail "
+        "to lock its files.",
+        "Move the data to a local disk with ext4 or xfs: set `hosts.paths.data` in the cluster file, then run "
+        + Command("apply")
+        + ".",
+    ),
+    "HOST-001": Explanation(
+        "A clock is wrong",
+        "The clock of this host differs from those of the other members.",
+        "New certificates are refused, and leases end too early or too late after an election.",
+        "Switch on time synchronisation: " + Command.shell("systemctl enable --now chrony") + ".",
+    ),
+    "HOST-002": Explanation(
+        "etcd has too many open files",
+        "etcd has opened more than 80 % of the files and connections that it may open.",
+        "At the limit it accepts no connections.",
+        "Set `LimitNOFILE=65536` in its service. Look for a client that opens many connections.",
+    ),
+    "HOST-003": Explanation(
+        "etcd ends again and again",
+        "systemd has restarted the service several times.",
+        "Each time the member is missing until it has caught up.",
+        "The message names the cause if the log contains it. Otherwise look at the log: "
+        + Command.shell("journalctl -u etcd")
+        + ".",
+    ),
+    "HOST-004": Explanation(
+        "The service does not start with the machine",
+        "The service of etcd runs, but is not enabled.",
+        "After a restart of the machine, the member stays down.",
+        Command("apply") + " enables it.",
+    ),
+    "HOST-005": Explanation(
+        "An option does not exist",
+        "A variable begins with `ETCD_`, but etcd has no such option. etcd ignores it, apart from a line in its log.",
+        "The intended setting is not active. `ETCD_AUTO_DEFRAG_MODE`, for example, never existed.",
+        "Correct the name, or remove the variable. "
+        + Command("lint FILE")
+        + " finds such errors in files.",
+    ),
+    "HOST-006": Explanation(
+        "Membership changes are not checked",
+        "The member runs with `--strict-reconfig-check=false`.",
+        "etcd then accepts changes that cost the quorum.",
+        "Remove the option, and restart the member.",
+    ),
+    "HOST-007": Explanation(
+        "The machine is weaker than etcd recommends",
+        "etcd recommends two to four processor cores, 8 GB of memory, and an SSD that nothing else uses.",
+        "Slow machines cause elections, during which writes are not possible.",
+        "Move the member to a better machine: " + Command("member replace NAME --host HOST") + ".",
+    ),
+    "HOST-011": Explanation(
+        "The etcd binary was changed",
+        "The etcd on the host is not the one that was installed, or users other than root can change it.",
+        "After the next restart, it may fail to start, or do something else.",
+        Command("apply") + " installs it again.",
+    ),
+    "HOST-012": Explanation(
+        "A host does not find another one by its name",
+        "The cluster file names members by host names, and a host cannot resolve one of these names.",
+        "The member on this host cannot reach the member with this name.",
+        "Add the name to DNS or to `/etc/hosts` on that host, or write IP addresses in the cluster file.",
+    ),
+    "BAK-001": Explanation(
+        "There is no recent backup",
+        "The last verified backup is more than twice as old as `backup.schedule` in the cluster file allows.",
+        "What was written after the last one cannot be restored.",
+        "Take one with "
+        + Command("backup save")
+        + ", and check why the schedule does not run. Snapshots that members take of themselves count only after "
+        + Command("backup collect")
+        + " has verified them.",
+    ),
+    "BAK-003": Explanation(
+        "A backup schedule is not installed",
+        "The cluster file asks for regular backups, but nothing takes them.",
+        "There will be no backup when one is needed.",
+        Command("backup schedule") + " installs the schedule.",
+    ),
+    "BAK-004": Explanation(
+        "A backup on a member's host failed",
+        "The members take backups with a timer on their hosts, and the last one failed on this host.",
+        "This host has only older backups. If it happens on all hosts, recent changes are in no backup.",
+        Command.shell("journalctl -u etcd-backup")
+        + " on the host shows the reason. If `doctor` also reports that the cluster differs from its cluster file, "
+        "run "
+        + Command("apply")
+        + " first. "
+        + Command.shell("systemctl start etcd-backup")
+        + " on the host tries again.",
+    ),
+    "TOOL-001": Explanation(
+        "A change was interrupted",
+        "The last change of the cluster stopped in the middle of a step, and there are steps left.",
+        "Only a part of the change is done. In the middle of a restore or recovery, the cluster is down.",
+        Command("apply") + " finishes it. A restore or recovery is finished by its own command.",
+    ),
+    "TOOL-002": Explanation(
+        "The cluster differs from its cluster file",
+        f"{mention('apply')} would change something.",
+        "Somebody changed the file without applying it, or changed a host by hand.",
+        Command("plan") + " shows the differences.",
+    ),
+    "TOOL-003": Explanation(
+        "Something keeps apply from working",
+        f"{mention('apply')} would refuse to change the cluster at the moment.",
+        "You cannot change, upgrade or repair the cluster with it until this is solved.",
+        "The message names the cause.",
+    ),
+    "TOOL-004": Explanation(
+        "The cluster does not exist",
+        "There is a cluster file, but its cluster was not created yet, or it was destroyed.",
+        "There is nothing to diagnose.",
+        Command("apply")
+        + " creates the cluster. "
+        + Command("check hosts")
+        + " checks its hosts before that.",
+    ),
+    "CONS-001": Explanation(
+        "A program has outdated endpoints",
+        "The API server of Kubernetes, or Patroni, was given endpoints that are not those of the present members.",
+        "If all members in its list fail, the program stops, although the cluster works.",
+        "Correct its endpoints. "
+        + Command("env --for kube-apiserver")
+        + " and `--for patroni` print them.",
+    ),
+    "CONS-002": Explanation(
+        "A liveness probe restarts etcd when the database is full",
+        "The kubelet asks `/health`, which fails while the alarm NOSPACE is raised.",
+        "etcd is restarted again and again, which makes it harder to free space.",
+        "Set the path of the probe to `/health?exclude=NOSPACE&serializable=true`.",
+    ),
+    "VER-001": Explanation(
+        "The release has known errors",
+        "etcd's changelogs and security advisories name errors in this release.",
+        "The message names the most serious error.",
+        "Upgrade to the newest patch of the same minor release: "
+        + Command("upgrade VERSION")
+        + ".",
+    ),
+    "VER-002": Explanation(
+        "An upgrade was not finished",
+        "The members run different minor releases.",
+        "New features stay off. Members should run different minor releases only during an upgrade.",
+        "Upgrade the remaining members: " + Command("upgrade VERSION") + ".",
+    ),
+    "VER-004": Explanation(
+        "The v2 API is on",
+        "The member runs with `--enable-v2`, or with etcd before 3.4, where that is the default.",
+        "etcd 3.6 does not have this API, and does not start on data that was written through it.",
+        "Move the programs that use it to the v3 API before the upgrade to 3.6.",
+    ),
+    "VER-005": Explanation(
+        "The release is no longer maintained",
+        "etcd's maintainers do not fix errors in this minor release any more.",
+        "Security holes remain open.",
+        "Upgrade to the next minor release: " + Command("upgrade VERSION") + ".",
+    ),
+    "AUTH-001": Explanation(
+        "The client port is open to everyone",
+        "Clients connect with http. Nothing is encrypted, and clients need no certificate.",
+        "Anyone who reaches the port can read and change all keys, unless etcd's access control is enabled.",
+        "Switch to TLS with client certificates. Until then, let only trusted machines reach the port.",
+    ),
+    "AUTH-002": Explanation(
+        "Clients need no certificate",
+        "The member uses https, but was started without `client-cert-auth` and without `trusted-ca-file`.",
+        "The traffic is encrypted, but anyone who reaches the port can read and change all keys, unless etcd's access "
+        "control is enabled.",
+        "Set `client-cert-auth: true` and `trusted-ca-file`, and restart the members one at a time.",
+    ),
+    "AUTH-003": Explanation(
+        "Members talk to each other without encryption",
+        "The client URLs use https, the peer URLs http.",
+        "All keys and values pass the network in clear text. Anyone who reaches a peer port can act as a member.",
+        "Use https for the peer URLs as well, with `peer-client-cert-auth`.",
+    ),
+    "AUTH-004": Explanation(
+        "The user is not allowed to see the state of the cluster",
+        "etcd's access control is on, and it does not let this user see the state of the members.",
+        "Nothing else can be checked.",
+        "Log in as a user with the role root: " + Command("doctor --user root") + ".",
+    ),
+    "AUTH-005": Explanation(
+        "Authentication differs from the cluster file",
+        "It is enabled or disabled against the cluster file, or users, roles or passwords differ. A restore brings back "
+        "those of the backup.",
+        "Clients are refused, or have access that they should not have.",
+        "Describe the users under `auth` in the cluster file, and run " + Command("apply") + ".",
+    ),
+}

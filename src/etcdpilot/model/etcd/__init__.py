@@ -1,0 +1,1 @@
+"""Facts about etcd: its answers, options and releases."""

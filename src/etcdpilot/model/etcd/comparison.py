@@ -1,0 +1,93 @@
+"""Whether members hold the same data, and how much a comparison may cost."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from enum import Enum
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command
+from etcdpilot.model.etcd.answers import HashOfKeys, MemberStatus
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.sentences import listed
+
+# While etcd computes its hash of keys, that member commits nothing (hashByRev in
+# server/storage/mvcc/kvstore.go), and it goes on if the caller gives up. Up to this size, that
+# takes no longer than a slow commit. Gigabytes that are not in the page cache take minutes.
+LARGEST_TO_HASH = 32 * 2**20
+
+
+def is_quick_to_hash(status: MemberStatus) -> bool:
+    """etcd before 3.4 does not report how much of its database is in use."""
+    return (status.db_size_in_use or status.db_size) <= LARGEST_TO_HASH
+
+
+TOO_LARGE = Unknown("the database is large", "run " + Command("doctor --compare-data"))
+
+
+class Effort(Enum):
+    """What is done about databases that are too large for etcd's hash."""
+
+    NONE = "none"  # for looks that are repeated every few seconds
+    BRIEF = "brief"  # their keys are read, if that takes only a few seconds
+    COMPLETE = "complete"
+
+
+@dataclass(frozen=True, slots=True)
+class HashOfPresentKeys:
+    """CRC-32C that etcdpilot has computed from the keys that a member returned, with their values,
+    revisions and leases. It leaves out old revisions. `revision`: that of the last page."""
+
+    hash: int
+    revision: int
+
+
+Digest = HashOfKeys | HashOfPresentKeys
+
+
+@dataclass(frozen=True, slots=True)
+class DataDiffers:
+    """`outliers`: the members that differ from the majority; empty if there is no majority."""
+
+    revision: int
+    hashes: tuple[tuple[str, int], ...]
+    outliers: tuple[str, ...]
+    of_present_keys: bool
+
+    @property
+    def text(self) -> str:
+        hashes = ", ".join(f"{name} {value:08x}" for name, value in self.hashes)
+        what = "of the present keys " if self.of_present_keys else ""
+        return f"{what}at revision {self.revision}: {hashes}"
+
+    @property
+    def culprits(self) -> str:
+        if not self.outliers:
+            return "no majority has the same data"
+        verb = "differs" if len(self.outliers) == 1 else "differ"
+        return f"{listed(self.outliers)} {verb} from the others"
+
+
+def comparable(digests: Mapping[str, Digest]) -> list[dict[str, Digest]]:
+    """Groups of at least two members. Hashes can be compared only at one revision, and after the
+    same compaction."""
+    groups: dict[tuple[int, int | None], dict[str, Digest]] = defaultdict(dict)
+    for name, digest in digests.items():
+        compaction = digest.compact_revision if isinstance(digest, HashOfKeys) else None
+        groups[digest.revision, compaction][name] = digest
+    return [group for group in groups.values() if len(group) > 1]
+
+
+def differences(digests: Mapping[str, Digest]) -> Iterator[DataDiffers]:
+    for group in comparable(digests):
+        ((common, times),) = Counter(each.hash for each in group.values()).most_common(1)
+        outliers = tuple(name for name, each in group.items() if each.hash != common)
+        if outliers:
+            first = group[outliers[0]]
+            yield DataDiffers(
+                first.revision,
+                tuple((name, each.hash) for name, each in group.items()),
+                outliers if times > len(outliers) else (),
+                isinstance(first, HashOfPresentKeys),
+            )

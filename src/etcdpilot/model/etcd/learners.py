@@ -1,0 +1,23 @@
+"""Which releases of etcd have learners."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from etcdpilot.model.etcd.versions import Version
+
+FIRST_WITH_LEARNERS = (3, 4)
+ADDS_A_VOTER = (
+    "etcd before 3.4 has no learners. It would add a voter that does not run yet, which can cost "
+    "the quorum."
+)
+
+
+def without_learners(versions: Iterable[str | None]) -> Version | None:
+    """The oldest of the releases that members report, if it has no learners."""
+    known = []
+    for text in versions:
+        with suppress(ValueError):
+            known.append(Version.parse(text or ""))
+    return min((each for each in known if each.line < FIRST_WITH_LEARNERS), default=None)

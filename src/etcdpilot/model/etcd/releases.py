@@ -1,0 +1,204 @@
+"""Releases of etcd that should not be used, and why. Source: etcd's changelogs and security
+advisories up to July 2026.
+
+New clusters with a bad release get a warning, because users may need to rebuild an existing one.
+Upgrades to a bad release are refused. Releases that are newer than this table are trusted.
+"""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.etcd.versions import Version
+
+Line = tuple[int, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Flaw:
+    """A bug in the releases of one line, from patch `since` to the one before `fixed`."""
+
+    line: Line
+    since: int
+    fixed: int
+    what: str
+    harms_data: bool = False  # acknowledged writes can be lost, or members can come to differ
+
+    def touches(self, version: Version) -> bool:
+        return version.line == self.line and self.since <= version.patch < self.fixed
+
+
+OLDEST_LINE: Line = (3, 4)
+# Older releases can neither move the leadership nor hash their keys, which an upgrade needs.
+OLDEST_TO_UPGRADE: Line = (3, 3)
+
+# The last patch of a line that is no longer maintained.
+ENDED = {(3, 4): ("June 2026", Version(3, 4, 45))}
+
+# The newest patch of each line when this release of etcdpilot was made. None has a known flaw.
+RECOMMENDED = {
+    (3, 4): Version(3, 4, 45),
+    (3, 5): Version(3, 5, 36),
+    (3, 6): Version(3, 6, 17),
+    (3, 7): Version(3, 7, 4),
+}
+
+# A new cluster gets the first one that is available: 3.6 is the newest line that many clusters run.
+NEWEST = (RECOMMENDED[3, 6], RECOMMENDED[3, 5], RECOMMENDED[3, 7])
+
+# Never used for new clusters or upgrades.
+KNOWN_BAD = (
+    Flaw((3, 5), 0, 3, "members can have different data after a crash, without any warning"),
+    Flaw(
+        (3, 6),
+        0,
+        5,
+        "upgrades from 3.5 can turn voters back into learners, and data can be corrupted",
+    ),
+    Flaw(
+        (3, 7),
+        0,
+        1,
+        "a watch can return keys that the user may not read, and open TLS handshakes can exhaust a member",
+    ),
+)
+
+WATCH_LEAK = "a watch can return keys that the user may not read (GHSA-xg4h-6gfc-h4m8)"
+HANDSHAKES = "clients that never finish a TLS handshake can exhaust a member (GHSA-6vch-q96h-7gc3)"
+AUTH_BYPASS = "etcd's own permissions can be bypassed (CVE-2026-33343, CVE-2026-33413)"
+PUT_BYPASS = (
+    "a put with prev_kv or a lease can return keys that the user may not read (CVE-2026-44283)"
+)
+NO_MEMBER_LIST = "with auth on, only root may list members or alarms"
+ADD_WHILE_DOWN = "no member can be added while another is down, even though quorum holds"
+UPDATE_PROMOTES = "updating a learner's URLs promotes it"
+CRL_BYPASS = (
+    "with listen-client-http-urls, the gRPC port accepts revoked certificates (GHSA-3wh4-j44w-pg92)"
+)
+STALE_READS = "linearizable reads can be stale after a pause or a change of leader"
+
+# The most severe first: lost or different data, then access, then operations.
+FLAWS = (
+    Flaw((3, 4), 0, 21, "a lone member can lose an acknowledged write when it crashes", True),
+    Flaw((3, 4), 0, 38, "a snapshot taken while defragmenting can corrupt data", True),
+    Flaw((3, 4), 0, 32, "the revision can go back after a crash", True),
+    Flaw((3, 4), 0, 31, "a watch can miss events, and a deposed leader can revoke leases", True),
+    Flaw((3, 4), 0, 24, "a learner that never started can be promoted, which can cost quorum"),
+    Flaw((3, 4), 0, 42, STALE_READS),
+    Flaw((3, 4), 0, 25, "a client can act with another's permission (CVE-2021-28235)"),
+    Flaw((3, 4), 0, 42, AUTH_BYPASS),
+    Flaw((3, 4), 0, 44, PUT_BYPASS),
+    Flaw((3, 4), 42, 43, NO_MEMBER_LIST),
+    Flaw((3, 5), 0, 23, "data can be corrupted", True),
+    Flaw((3, 5), 0, 6, "a crash while defragmenting can leave members with different data", True),
+    Flaw((3, 5), 0, 14, "the revision can go back after a crash", True),
+    Flaw((3, 5), 0, 13, "a watch can miss events, and a deposed leader can revoke leases", True),
+    Flaw((3, 5), 0, 24, "a promoted learner can be a learner again after an upgrade to 3.6"),
+    Flaw((3, 5), 0, 26, "removed members can come back after an upgrade to 3.6"),
+    Flaw((3, 5), 0, 28, STALE_READS),
+    Flaw((3, 5), 0, 28, AUTH_BYPASS),
+    Flaw((3, 5), 0, 30, PUT_BYPASS),
+    Flaw((3, 5), 0, 33, WATCH_LEAK),
+    Flaw((3, 5), 0, 33, HANDSHAKES),
+    Flaw((3, 5), 8, 32, CRL_BYPASS),
+    Flaw((3, 5), 0, 30, ADD_WHILE_DOWN),
+    Flaw((3, 5), 0, 31, UPDATE_PROMOTES),
+    Flaw((3, 5), 28, 29, NO_MEMBER_LIST),
+    Flaw(
+        (3, 5),
+        0,
+        32,
+        "`etcdutl check v2store` overlooks v2 data that is only in the write-ahead log, so an upgrade to 3.6 may fail",
+    ),
+    Flaw((3, 6), 0, 5, "data can be corrupted", True),
+    Flaw((3, 6), 0, 9, STALE_READS),
+    Flaw((3, 6), 0, 9, AUTH_BYPASS),
+    Flaw((3, 6), 0, 11, PUT_BYPASS),
+    Flaw((3, 6), 0, 14, WATCH_LEAK),
+    Flaw((3, 6), 0, 14, HANDSHAKES),
+    Flaw((3, 6), 0, 13, CRL_BYPASS),
+    Flaw(
+        (3, 6),
+        0,
+        6,
+        "force-new-cluster keeps learners, and while auth is on, a learner can be promoted only through the leader",
+    ),
+    Flaw((3, 6), 0, 11, ADD_WHILE_DOWN),
+    Flaw((3, 6), 0, 12, UPDATE_PROMOTES),
+    Flaw((3, 6), 9, 10, NO_MEMBER_LIST),
+    Flaw((3, 7), 0, 1, WATCH_LEAK),
+    Flaw((3, 7), 0, 1, HANDSHAKES),
+)
+
+
+def flaws_of(version: Version) -> tuple[Flaw, ...]:
+    """Known bugs of this release, the most severe first."""
+    return tuple(flaw for flaw in FLAWS if flaw.touches(version))
+
+
+def is_suitable(version: Version) -> bool:
+    """Whether etcdpilot may choose this release: its line is maintained, and no bug that harms data
+    is known."""
+    flaws = (*KNOWN_BAD, *(flaw for flaw in FLAWS if flaw.harms_data))
+    supported = version.line >= OLDEST_LINE and version.line not in ENDED
+    return supported and not any(flaw.touches(version) for flaw in flaws)
+
+
+def choices() -> tuple[Version, ...]:
+    """The releases that a new cluster may get, the best first. Older ones follow, because a mirror
+    may not have the newest yet."""
+    return tuple(
+        Version(*newest.line, patch)
+        for newest in NEWEST
+        for patch in range(newest.patch, -1, -1)
+        if not flaws_of(Version(*newest.line, patch))
+    )
+
+
+def warnings_when_building(version: Version) -> tuple[str, ...]:
+    """About the release of a new cluster."""
+    return tuple(
+        sentence
+        for sentence in (_age(version), _badness(version), _what_was_fixed(version))
+        if sentence
+    )
+
+
+def refusals_as_upgrade_target(version: Version) -> tuple[str, ...]:
+    """Why an upgrade to this release is refused."""
+    return tuple(
+        sentence for sentence in (_badness(version), _below_the_oldest(version)) if sentence
+    )
+
+
+def recommended(version: Version) -> Version | None:
+    """The newest release of the same line; None for an unknown line."""
+    return RECOMMENDED.get(version.line)
+
+
+def _age(version: Version) -> str:
+    if version.line in ENDED:
+        when, last = ENDED[version.line]
+        line = f"{version.major}.{version.minor}"
+        return f"etcd {line} has had no fixes since {when} ({last} was its last release). Plan an upgrade to a newer version."
+    return _below_the_oldest(version)
+
+
+def _below_the_oldest(version: Version) -> str:
+    if version.line >= OLDEST_LINE:
+        return ""
+    return f"etcd {version} is older than 3.4, the oldest version that etcdpilot supports."
+
+
+def _badness(version: Version) -> str:
+    reasons = [flaw.what for flaw in KNOWN_BAD if flaw.touches(version)]
+    if not reasons:
+        return ""
+    return f"etcd {version} has a serious defect: {'; '.join(reasons)}. Use {RECOMMENDED[version.line]} or newer."
+
+
+def _what_was_fixed(version: Version) -> str:
+    if _badness(version) or not (known := flaws_of(version)):
+        return ""
+    named = "; ".join(flaw.what for flaw in known[:3])
+    more = f"; and {len(known) - 3} more" if len(known) > 3 else ""
+    return f"etcd {version} has known defects that are fixed in {RECOMMENDED[version.line]}: {named}{more}."

@@ -1,0 +1,1 @@
+"""Plans, and what is recorded while they are carried out."""

@@ -1,0 +1,56 @@
+"""Events while a plan is carried out, for the terminal, the journal and `--events`."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.steps.steps import Step
+
+
+@dataclass(frozen=True, slots=True)
+class Planned:
+    """Sent once, before anything is done: how many steps will follow."""
+
+    steps: int
+
+
+@dataclass(frozen=True, slots=True)
+class Started:
+    number: int
+    step: Step
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    """A step waits, and for what."""
+
+    number: int
+    step: Step
+    on: str
+
+
+@dataclass(frozen=True, slots=True)
+class Done:
+    number: int
+    step: Step
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
+class Failed:
+    number: int
+    step: Step
+    why: str
+
+
+@dataclass(frozen=True, slots=True)
+class PlanBecameStale:
+    """The cluster is not as the step expects, so a new plan is needed."""
+
+    number: int
+    step: Step
+    relied_on: Membership
+    observed: Membership
+
+
+Event = Planned | Started | Waiting | Done | Failed | PlanBecameStale

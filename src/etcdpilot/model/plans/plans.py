@@ -1,0 +1,111 @@
+"""Plans and their input."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import Files
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.steps import Step
+
+
+@dataclass(frozen=True, slots=True)
+class PlanningInput:
+    """The cluster file, what was observed, what was recorded between runs, and the time.
+
+    `files` are those that each member has once the cluster has formed. They are rendered once,
+    before the hosts are asked for them.
+    """
+
+    wanted: ClusterSpec
+    observed: Observation
+    recorded: RecordedState
+    now: datetime
+    files: Files
+    handed_to: str = ""  # the leader by then, if an earlier step of the plan hands over
+
+    @property
+    def entries(self) -> dict[str, MemberEntry]:
+        """The member list by the names that the membership uses; empty if no member answers."""
+        if not isinstance(self.observed.etcd.members, Known):
+            return {}
+        roster = self.wanted.roster
+        return {roster.name_of(entry): entry for entry in self.observed.etcd.members.value}
+
+    @property
+    def has_formed(self) -> bool:
+        """Whether the cluster exists: recorded here, noted on a host, or answering.
+
+        After an interrupted first start some members may answer too, even with a quorum. Their
+        hosts have markers without a cluster ID: that start is finished.
+        """
+        hosts = self.observed.reachable.values()
+        markers = [host.marker.value for host in hosts if isinstance(host.marker, Known)]
+        if self.recorded.formed or any(marker.cluster_id for marker in markers):
+            return True
+        return isinstance(self.observed.etcd.members, Known) and not markers
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedStep:
+    """A step, the membership that it expects, and the one afterwards."""
+
+    step: Step
+    relies_on: Membership
+    leaves: Membership
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """Why a plan may not be carried out. `invariant`: a code of `model/codes/codes.py`. `members`:
+    those that cannot start because of it."""
+
+    what: str
+    why: str
+    remedy: Advice
+    invariant: str = ""
+    members: tuple[str, ...] = ()
+
+    @property
+    def error(self) -> Refused:
+        number = f" [{self.invariant}]" if self.invariant else ""
+        error = Refused(self.what + number, why=self.why, remedy=self.remedy)
+        error.promise = self.invariant
+        return error
+
+
+@dataclass(frozen=True, slots=True)
+class FileChange:
+    """The change of one file. `what`: `new`, `changed`, or a reason. `diff`: of text files, without
+    secrets."""
+
+    member: str
+    path: str
+    what: str
+    diff: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """A plan with refusals cannot be applied. Warnings do not stop it."""
+
+    cluster: str
+    start: Membership
+    steps: tuple[PlannedStep, ...]
+    refusals: tuple[Refusal, ...] = ()
+    warnings: tuple[Advice, ...] = ()
+    changes: tuple[FileChange, ...] = ()
+    new_client_urls: bool = False  # programs that have a list of them need another one
+    continues: bool = False  # the rest can be planned only after these steps
+
+    @property
+    def changes_nothing(self) -> bool:
+        return not self.steps and not self.refusals

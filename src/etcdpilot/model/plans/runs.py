@@ -1,0 +1,112 @@
+"""What is written down about a change while it is carried out, so that others can follow it.
+
+It contains no secrets: steps are sentences, and files are only named.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
+from etcdpilot.model.plans.plans import Plan, PlannedStep
+from etcdpilot.model.state.membership import Membership, Quorum
+
+
+@dataclass(frozen=True, slots=True)
+class OutlinedStep:
+    """A step in words, and the quorum while it is under way and afterwards."""
+
+    title: str
+    reason: str
+    during: Quorum
+    after: Quorum
+    members: tuple[tuple[str, str], ...] = ()  # afterwards: name and state
+    kind: str = ""  # the name of its class
+    hosts: tuple[str, ...] = ()  # members whose hosts it changes
+
+
+@dataclass(frozen=True, slots=True)
+class PlanOutline:
+    """A plan in words. `files` are the names of files that change, with the member and how."""
+
+    cluster: str
+    start: Quorum
+    members: tuple[tuple[str, str], ...]
+    steps: tuple[OutlinedStep, ...]
+    refusals: tuple[tuple[str, str, Advice, str], ...] = ()  # what, why, remedy, code
+    warnings: tuple[Advice, ...] = ()
+    files: tuple[tuple[str, str, str], ...] = ()  # member, path, what
+
+
+def outline(plan: Plan) -> PlanOutline:
+    return PlanOutline(
+        plan.cluster,
+        plan.start.quorum,
+        states_of(plan.start),
+        tuple(map(outlined, plan.steps)),
+        tuple((each.what, each.why, each.remedy, each.invariant) for each in plan.refusals),
+        plan.warnings,
+        tuple((each.member, each.path, each.what) for each in plan.changes),
+    )
+
+
+def outlined(planned: PlannedStep) -> OutlinedStep:
+    step = planned.step
+    during = step.during(planned.relies_on).quorum
+    return OutlinedStep(
+        step.title,
+        step.reason,
+        during,
+        planned.leaves.quorum,
+        states_of(planned.leaves),
+        type(step).__name__,
+        step.hosts,
+    )
+
+
+def states_of(membership: Membership) -> tuple[tuple[str, str], ...]:
+    return tuple((name, state.value) for name, state in membership.states)
+
+
+@dataclass(frozen=True, slots=True)
+class StepProgress:
+    """How far a step is. `state` is started, done, failed or stale."""
+
+    state: str
+    at: datetime
+    waits_for: str = ""
+    seconds: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedPlan:
+    """A plan that was carried out, and what became of its steps, in their order. A run has several
+    plans if the cluster changed meanwhile."""
+
+    outline: PlanOutline
+    progress: tuple[StepProgress, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedRun:
+    """One run of a command that changes a cluster. `running`: its process still works on it."""
+
+    id: str
+    command: str
+    by: str
+    began: datetime
+    running: bool
+    plans: tuple[RecordedPlan, ...] = ()
+    ended: datetime | None = None
+    error: tuple[str, str, Advice] | None = None  # what, why, remedy
+    stop_requested: bool = False
+
+    @property
+    def interrupted(self) -> bool:
+        """Whether its process was ended before it could finish."""
+        return self.ended is None and not self.running
+
+    @property
+    def succeeded(self) -> bool:
+        return self.ended is not None and self.error is None

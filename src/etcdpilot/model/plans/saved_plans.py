@@ -1,0 +1,160 @@
+"""Plans in files, as `etcdpilot plan --out plan.json` writes them.
+
+They contain no secrets: keys are never part of a plan, and private files are replaced by their
+digest.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from etcdpilot.model.advice import mention
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.plans.plans import Plan, PlannedStep
+from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
+from etcdpilot.model.spec.upkeep_policy import AutomaticChange
+from etcdpilot.model.steps.steps import Step, WriteFiles
+
+VERSION = 1
+FORMAT = "etcdpilot plan"
+MAY_BE_HIDDEN = re.compile(
+    r"((?:token|password|secret|discovery|ctl_user)[\w-]*=).*", re.IGNORECASE
+)
+OTHER_CAS = "changed: the trusted certificate authorities"
+# How stored plans of the releases say the same about a file. All else must be equal.
+SYNONYMS = (
+    (r"(made anew:|replaces the present certificate,) .*", "certificate"),
+    (r"made anew", "replaced"),
+    (r"changed: the authorities are others", OTHER_CAS),
+    (r"(changed: .*) is another one", r"\1"),
+)
+
+
+def plan_to_document(
+    plan: Plan, change: AutomaticChange | None = None, files: Mapping[str, str] | None = None
+) -> dict[str, Any]:
+    """`change`: what `upkeep run` proposes. Without it, the plan is one of `apply`. `files`:
+    digests of files that it relies on."""
+    document = {"format": FORMAT, "version": VERSION, "plan": encode(without_secrets(plan))}
+    more = {"change": encode(change) if change else None, "files": files}
+    return document | {name: value for name, value in more.items() if value}
+
+
+def files_in(document: dict[str, Any]) -> dict[str, str]:
+    """The digests of files that the plan relies on. ValueError if they are damaged."""
+    found = document.get("files", {})
+    if not isinstance(found, dict):
+        raise ValueError("its list of files is damaged")
+    return {str(title): str(digest) for title, digest in found.items()}
+
+
+def change_in(document: dict[str, Any]) -> AutomaticChange | None:
+    """The proposed change; None for a plan of `apply`. ValueError if another release wrote it."""
+    found = document.get("change")
+    return None if found is None else decode(AutomaticChange, found)
+
+
+def plan_from_document(document: object) -> Plan:
+    """ValueError if the document is not a plan, or comes from another release."""
+    if not isinstance(document, dict) or document.get("format") != FORMAT:
+        raise ValueError(f"it was not written by {mention('plan --out')}")
+    if document.get("version") != VERSION:
+        raise ValueError(
+            f"it has version {document.get('version')!r}, but this etcdpilot reads version {VERSION}"
+        )
+    plan: Plan = decode(Plan, document.get("plan"))
+    return plan
+
+
+def without_secrets(plan: Plan) -> Plan:
+    """Its advice becomes text, which is how all releases store it."""
+    return replace(
+        plan,
+        steps=tuple(replace(each, step=withheld(each.step)) for each in plan.steps),
+        refusals=tuple(replace(each, remedy=str(each.remedy)) for each in plan.refusals),
+        warnings=tuple(map(str, plan.warnings)),
+    )
+
+
+def withheld(step: Step) -> Step:
+    if not isinstance(step, WriteFiles):
+        return step
+    return replace(
+        step,
+        files=tuple((name, tuple(public(file) for file in files)) for name, files in step.files),
+    )
+
+
+def public(file: FileSpec) -> FileSpec:
+    if isinstance(file.content, Text) and not file.mode & 0o077:
+        return replace(file, content=Text(f"withheld, sha256 {file.content.sha256}"))
+    return file
+
+
+def first_difference(saved: Plan, now: Plan) -> str:
+    """The first difference between a saved and a new plan, as a text; empty if they are equal."""
+    now = without_secrets(now)
+    if saved.cluster != now.cluster:
+        return f"the name of the cluster has changed from {saved.cluster} to {now.cluster}"
+    if saved.start != now.start:
+        return f"the members have changed from {saved.start} to {now.start}"
+    for number, (then, today) in enumerate(zip(saved.steps, now.steps, strict=False), 1):
+        if comparable(then) != comparable(today):
+            if str(then.step) == str(today.step):
+                return f"the contents of step {number} have changed: {today.step}"
+            return f"step {number} was: {then.step}; now it would be: {today.step}"
+    if len(saved.steps) != len(now.steps):
+        return f"it had {len(saved.steps)} steps, and now there are {len(now.steps)}"
+    if found_on_hosts(saved) != found_on_hosts(now):
+        return "files on the hosts have changed"
+    return (
+        ""
+        if saved.refusals == now.refusals
+        else "the reasons why it cannot be carried out have changed"
+    )
+
+
+def found_on_hosts(plan: Plan) -> list[tuple[object, ...]]:
+    """Releases differ in their words, in the two titles of a diff, and in the values that they
+    hide."""
+    writes = (each.step for each in plan.steps if isinstance(each.step, WriteFiles))
+    wanted = {
+        (member, file.path): file
+        for step in writes
+        for member, files in step.files
+        for file in files
+    }
+    return [
+        (
+            change.member,
+            change.path,
+            in_present_words(change.what, wanted.get((change.member, change.path))),
+            [MAY_BE_HIDDEN.sub(r"\1", line) for line in change.diff.splitlines()[2:]],
+        )
+        for change in plan.changes
+    ]
+
+
+def in_present_words(what: str, file: FileSpec | None) -> str:
+    if file is not None and not file.owner:  # the first release names the owner of local files
+        if what.startswith(f"changed, was {file.mode:04o} "):
+            return "changed"
+        if what.startswith(f"was {file.mode:04o} "):
+            return OTHER_CAS if isinstance(file.content, AuthorityBundle) else "replaced"
+    for words, meaning in SYNONYMS:
+        if said := re.fullmatch(words, what):
+            return said.expand(meaning)
+    return what
+
+
+def comparable(planned: PlannedStep) -> tuple[object, ...]:
+    return (without_reason(planned.step), planned.relies_on, planned.leaves)
+
+
+def without_reason(step: Step) -> tuple[object, ...]:
+    """The step without its explanation, which may be worded differently the second time."""
+    fields = step.__dataclass_fields__
+    return (type(step), *(getattr(step, name) for name in fields if name != "because"))

@@ -1,0 +1,1 @@
+"""What commands report: status, diagnosis, health and measurements."""

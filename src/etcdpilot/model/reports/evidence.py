@@ -1,0 +1,187 @@
+"""What `doctor` judges: the answers of members, their metrics, their listeners and their hosts.
+
+Nothing in it is a key, a value of a key, or a secret.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.knowledge import Known, Unknown
+
+if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+    from datetime import datetime
+
+    from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
+    from etcdpilot.model.etcd.comparison import Digest
+    from etcdpilot.model.findings import Finding
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.handshakes import Handshake
+    from etcdpilot.model.reports.status import Backups
+    from etcdpilot.model.state.auth_differences import AuthDifferences
+    from etcdpilot.model.state.observation import HostObservation
+    from etcdpilot.model.state.returned import ReturnedMember
+
+NOT_ASKED = Unknown("it was not asked")
+
+
+@dataclass(frozen=True, slots=True)
+class Histogram:
+    """How long something took, since the process started: (upper bound in seconds, how many took no
+    longer), by rising bound. `total`: the seconds of all together."""
+
+    buckets: tuple[tuple[float, int], ...] = ()
+    total: float = 0.0
+
+    @property
+    def count(self) -> int:
+        return self.buckets[-1][1] if self.buckets else 0
+
+    @property
+    def mean(self) -> float:
+        return self.total / self.count if self.count else 0.0
+
+    def at_least(self, share: float) -> float:
+        """What the rest beyond this share took at least: the last bound that fewer kept."""
+        wanted = share * self.count
+        return max((bound for bound, kept in self.buckets if kept < wanted), default=0.0)
+
+    def at_most(self, share: float) -> float:
+        """What this share took at most: the first bound that so many kept."""
+        wanted = share * self.count
+        return min((bound for bound, kept in self.buckets if kept >= wanted), default=0.0)
+
+    def since(self, earlier: Histogram) -> Histogram:
+        """What came after an earlier look. Everything, if the process has started again."""
+        if earlier.count > self.count:
+            return self
+        before = dict(earlier.buckets)
+        buckets = ((bound, kept - before.get(bound, 0)) for bound, kept in self.buckets)
+        return Histogram(tuple(buckets), self.total - earlier.total)
+
+
+@dataclass(frozen=True, slots=True)
+class MemberMetrics:
+    """What a member's /metrics say. Counters begin when the process starts. None: this release does
+    not tell it."""
+
+    started: float  # seconds since 1970
+    wal_fsync: Histogram = Histogram()
+    backend_commit: Histogram = Histogram()
+    round_trips: tuple[tuple[str, Histogram], ...] = ()  # by hex ID of the other member
+    connected: tuple[tuple[str, bool], ...] = ()  # by hex ID of the other member
+    leader_changes: int = 0
+    heartbeat_failures: int = 0
+    proposals_pending: int = 0
+    quota: int | None = None  # bytes
+    open_files: int | None = None
+    most_files: int | None = None
+    memory: int | None = None  # bytes in use
+    processor: float = 0.0  # seconds of processor time
+    requests: tuple[tuple[str, int], ...] = ()  # by method of gRPC
+    compacted_revision: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class MemberEvidence:
+    """One member, or an endpoint that was given and belongs to none.
+
+    `status` is what it says of itself, also without a quorum; `read` whether it answered a
+    linearizable read. `listed` is its own copy of the member list.
+    """
+
+    name: str
+    url: str
+    entry: MemberEntry | None = None
+    accepts: bool = False  # it does not answer, but its port accepts connections
+    status: Known[MemberStatus] | Unknown = NOT_ASKED
+    read: Known[bool] | Unknown = NOT_ASKED
+    listed: Known[tuple[MemberEntry, ...]] | Unknown = NOT_ASKED
+    hash: Known[Digest] | Unknown = NOT_ASKED
+    metrics: Known[MemberMetrics] | Unknown = NOT_ASKED
+    arguments: Known[tuple[str, ...]] | Unknown = NOT_ASKED  # of its command line, without argv[0]
+    clock: Known[float] | Unknown = NOT_ASKED  # seconds that it is ahead of this machine
+    denied: Unknown | None = None  # why it tells this user nothing, although it works
+    handshake: Handshake | None = None  # of a member that accepts connections and does not answer
+
+    @property
+    def answers(self) -> bool:
+        return isinstance(self.status, Known)
+
+    @property
+    def is_voter(self) -> bool:
+        return self.entry is not None and not self.entry.is_learner
+
+
+@dataclass(frozen=True, slots=True)
+class Consumer:
+    """A program that uses the cluster, and the endpoints that it was given in a file."""
+
+    program: str  # kube-apiserver, Patroni
+    where: str  # the machine: a member's name, or `this machine`
+    file: str
+    endpoints: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class LivenessProbe:
+    """Which page of etcd the kubelet asks to find out whether it lives."""
+
+    where: str
+    file: str
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
+class HostEvidence:
+    """What a look at a host brought. `cause` is what the log of a member that does not run says, in
+    words, and `todo` what to do about it; both are empty if the log tells nothing."""
+
+    name: str  # of the member
+    observed: Known[HostObservation] | Unknown
+    cause: str = ""
+    todo: Advice = ""
+    log: Command | None = None  # shows the log there
+
+
+@dataclass(frozen=True, slots=True)
+class DesiredState:
+    """What the cluster file and the state directory say, held against the cluster."""
+
+    plan: Plan  # what `apply` would do
+    exists: bool = True  # the cluster was built before
+    being_destroyed: bool = False
+    zones: tuple[tuple[str, str], ...] = ()  # member, failure domain
+    lost: tuple[tuple[str, str], ...] = ()  # member, what became of its data: missing, older than …
+    hardware: tuple[tuple[str, str], ...] = ()  # members, what their machines lack
+    backups: Backups | None = None
+    interrupted: str = ""  # the step at which the last change ended
+    is_changing: bool = False  # a command changes the cluster at this moment
+    needs_directory: bool = False  # new releases of etcd come from a directory that the user names
+    restoring: str = ""  # the command that has stopped the old cluster, and is not finished
+    auth: AuthDifferences | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterEvidence:
+    """Everything that one look brought."""
+
+    name: str
+    now: datetime
+    members: tuple[MemberEvidence, ...]
+    entries: Known[tuple[MemberEntry, ...]] | Unknown  # as a majority has it, or one member
+    alarms: Known[tuple[Alarm, ...]] | Unknown = NOT_ASKED
+    managed: bool = False  # there is a cluster file
+    hosts: tuple[HostEvidence, ...] = ()
+    desired: DesiredState | None = None
+    room: tuple[tuple[str, int], ...] = ()  # free bytes on the disks of members on this machine
+    consumers: tuple[Consumer, ...] = ()
+    probes: tuple[LivenessProbe, ...] = ()
+    findings: tuple[Finding, ...] = ()  # of those who judge something else: certificates, plans
+    certificates_at: datetime | None = None  # when certificates were last looked at
+    returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
+
+    def host(self, member: str) -> HostEvidence | None:
+        return next((each for each in self.hosts if each.name == member), None)

@@ -1,0 +1,57 @@
+"""What etcd asks of a machine, by the load that the cluster is meant for.
+
+Source: https://etcd.io/docs/latest/op-guide/hardware/ and the FAQ there. Writes are synced to the
+disk, so the time that one takes counts more than the throughput.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import Enum
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.observation import Machine
+
+GB = 2**30
+
+
+class Load(Enum):
+    SMALL = "small"
+    MEDIUM = "medium"
+    LARGE = "large"
+
+
+@dataclass(frozen=True, slots=True)
+class Recommendation:
+    """For so many clients and requests a second. `sync` is what 99 of 100 synced writes should take
+    at most, in seconds, and `requests` is also what `check perf` writes."""
+
+    clients: int
+    requests: int
+    cores: int
+    memory: int  # GB
+    sync: float
+
+
+RECOMMENDED = {
+    Load.SMALL: Recommendation(100, 200, 2, 8, 0.010),
+    Load.MEDIUM: Recommendation(500, 1000, 4, 16, 0.010),
+    Load.LARGE: Recommendation(1500, 10_000, 8, 32, 0.002),
+}
+KEPT_BY_THE_KERNEL = 0.875  # of the memory that is built in, a machine tells a little less
+
+
+def shortcomings(machine: Machine, load: Load = Load.SMALL) -> Iterator[str]:
+    """What the machine lacks, each as a part of a sentence. Memory of 0 is not known."""
+    wanted = RECOMMENDED[load]
+    if machine.cores < wanted.cores:
+        cores = "1 core" if machine.cores == 1 else f"{machine.cores} cores"
+        yield f"{cores}; etcd recommends {wanted.cores}"
+    if 0 < machine.memory < wanted.memory * GB * KEPT_BY_THE_KERNEL:
+        yield f"{machine.memory / GB:.1f} GB of memory; etcd recommends {wanted.memory} GB"
+    if machine.rotating_disk:
+        yield "the data directory is on a rotating disk, which slows down every write; etcd recommends an SSD"
+    if machine.shares_disk_with:
+        others = listed(machine.shares_disk_with)
+        yield f"the data directory shares its disk with {others}; what writes a lot there slows down every write of etcd"

@@ -1,0 +1,1 @@
+"""The desired cluster: what a cluster file says."""

@@ -1,0 +1,151 @@
+"""Programs that use the cluster, as the cluster file lists them under `consumers`."""
+
+from __future__ import annotations
+
+from dataclasses import field
+from enum import Enum
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.logins import Ssh
+
+
+class Program(Enum):
+    """Programs whose settings etcdpilot can read and write."""
+
+    KUBE_APISERVER = "kube-apiserver"
+    PATRONI = "patroni"
+    FLANNEL = "flannel"
+    COREDNS = "coredns"
+    APISIX = "apisix"
+    OTHER = "other"  # with a template, or only with certificates
+
+    @property
+    def uses_http(self) -> bool:
+        """Whether it uses etcd's HTTP API. With access control, etcd refuses such requests if the
+        certificate has a common name: the program logs in with a password."""
+        return self in (Program.PATRONI, Program.APISIX)
+
+    @property
+    def compacts(self) -> bool:
+        """Whether it compacts etcd's history, which with access control only root may do."""
+        return self is Program.KUBE_APISERVER
+
+    @property
+    def takes_password(self) -> bool:
+        """Whether its settings can contain the name and password of an etcd user."""
+        return self.uses_http or self is Program.OTHER
+
+
+@dataclass(frozen=True, slots=True)
+class ProgramDefaults:
+    """Where a program usually has its settings and certificates, and the prefixes of the keys that
+    it reads and writes."""
+
+    unit: str
+    file: str
+    certificates: str
+    prefixes: tuple[str, ...] = ()
+
+
+DEFAULTS = {
+    # The manifest of kubeadm shows /etc/kubernetes/pki to the API server.
+    Program.KUBE_APISERVER: ProgramDefaults(
+        "kube-apiserver",
+        "/etc/kubernetes/manifests/kube-apiserver.yaml",
+        "/etc/kubernetes/pki/etcd-client",
+    ),
+    Program.PATRONI: ProgramDefaults(
+        "patroni", "/etc/patroni/config.yml", "/etc/patroni/etcd", ("/service/",)
+    ),
+    Program.FLANNEL: ProgramDefaults(
+        "flanneld",
+        "/etc/systemd/system/flanneld.service",
+        "/etc/flannel/etcd",
+        ("/k8s/network/",),
+    ),
+    Program.COREDNS: ProgramDefaults(
+        "coredns", "/etc/coredns/Corefile", "/etc/coredns/etcd", ("/skydns/",)
+    ),
+    Program.APISIX: ProgramDefaults(
+        "apisix",
+        "/usr/local/apisix/conf/config.yaml",
+        "/usr/local/apisix/conf/etcd",
+        ("/apisix/",),
+    ),
+}
+
+
+# The CAs that a whole host trusts. Files come before the links that lead to them.
+SYSTEM_BUNDLES = (
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",  # RHEL, Fedora
+    "/var/lib/ca-certificates/ca-bundle.pem",  # SUSE
+    "/etc/ca-certificates/extracted/tls-ca-bundle.pem",  # Arch
+    "/etc/ssl/certs/ca-certificates.crt",  # Debian, Ubuntu, Alpine
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ConsumerSpec:
+    """One program on one host. `host` is empty for this machine.
+
+    `template`: a file of this machine from which `file` is written; only for `other`. `user` owns
+    new keys; if empty, that is the user of the service. `reload` and `check` are commands; if
+    empty, those of the program.
+    """
+
+    name: str
+    program: Program
+    host: str
+    ssh: Ssh
+    unit: str
+    file: str
+    template: str
+    certificates: str
+    user: str = ""
+    reload: str = ""
+    check: str = ""
+    etcd_user: str = ""  # of `auth`; empty without that section
+    pauses: bool = False  # whether its automatic failover is paused while members restart
+
+    @property
+    def title(self) -> str:
+        return f"{self.name} on {self.host}" if self.host else self.name
+
+    @property
+    def waiting(self) -> str:
+        """A file that exists while the program has not read its new settings yet."""
+        return f"{self.certificates}/reload-needed"
+
+    @property
+    def combined(self) -> str:
+        """Its own file of CAs, if the usual one has CAs of others."""
+        return f"{self.certificates}/{self.name}-trusted.crt"
+
+    @property
+    def written(self) -> str:
+        """The record of the files that etcdpilot has written."""
+        return f"{self.certificates}/.written-by-etcdpilot"
+
+
+@dataclass(frozen=True, slots=True)
+class ConsumerObservation:
+    """Files of a consumer. `template`: the text of its template on this machine. `password`: that
+    of its etcd user; empty if it needs none. `shared`: paths that are links, or that lead to the
+    system's CA bundle."""
+
+    files: tuple[FileObservation, ...]
+    certificates: tuple[tuple[str, CertificateFacts], ...] = ()
+    template: str = ""
+    password: str = field(default="", repr=False)
+    shared: frozenset[str] = frozenset()
+
+    def file(self, path: str) -> FileObservation | None:
+        return next((file for file in self.files if file.path == path), None)
+
+    def certificate(self, path: str) -> CertificateFacts | None:
+        return next((facts for where, facts in self.certificates if where == path), None)

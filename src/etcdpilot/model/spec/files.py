@@ -1,0 +1,117 @@
+"""Files on hosts. A plan contains how to create them, but never a key."""
+
+from __future__ import annotations
+
+import hashlib
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.spec.certificates import CertificateSpec
+
+
+@dataclass(frozen=True, slots=True)
+class Text:
+    """A file whose text is known when planning."""
+
+    text: str
+
+    @property
+    def sha256(self) -> str:
+        return hashlib.sha256(self.text.encode()).hexdigest()
+
+
+@dataclass(frozen=True, slots=True)
+class LeafCertificate:
+    """A certificate that is issued when the plan is applied, followed by its intermediates."""
+
+    spec: CertificateSpec
+
+
+@dataclass(frozen=True, slots=True)
+class LeafKey:
+    """The key of the certificate at `certificate_path`, created together with it."""
+
+    certificate_path: str
+
+
+@dataclass(frozen=True, slots=True)
+class AuthorityBundle:
+    """The certificates of these authorities, as the state directory has them."""
+
+    authorities: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ProvidedFile:
+    """A file that the user provides, with its path on this machine (absolute, or in the state
+    directory).
+
+    `sha256`: of the certificates or the key that were checked, as clean PEM, so that nothing else
+    is installed. Empty if it is missing.
+    """
+
+    path: str
+    # server_cert, server_key, peer_cert, peer_key, client_ca, peer_ca, operator_cert, operator_key
+    role: str
+    sha256: str = ""
+
+    @property
+    def is_authority(self) -> bool:
+        return self.role.endswith("_ca")
+
+    @property
+    def is_key(self) -> bool:
+        return self.role.endswith("_key")
+
+
+@dataclass(frozen=True, slots=True)
+class InstalledFile:
+    """A certificate, an authority or a key that somebody else installs on the host. It is checked,
+    and never written."""
+
+    role: str  # as in `ProvidedFile`, without those of the operator
+
+    @property
+    def is_key(self) -> bool:
+        return self.role.endswith("_key")
+
+
+Content = Text | LeafCertificate | LeafKey | AuthorityBundle | ProvidedFile | InstalledFile
+
+
+@dataclass(frozen=True, slots=True)
+class FileSpec:
+    """One file: absolute path, mode (0o600), owner (a user's name), and what it is made from."""
+
+    path: str
+    mode: int
+    owner: str
+    content: Content
+
+
+Files = dict[str, tuple[FileSpec, ...]]  # by member
+
+
+@dataclass(frozen=True, slots=True)
+class FileObservation:
+    """An observed file. `text`: only if requested."""
+
+    path: str
+    mode: int
+    owner: str
+    size: int
+    sha256: str
+    text: str = ""
+    modified: float = 0.0  # seconds since 1970 by the host's clock; 0 if unknown
+
+
+@dataclass(frozen=True, slots=True)
+class FileToWrite:
+    """The content of a file for a host. Never part of a plan, a journal or an event."""
+
+    path: str
+    mode: int
+    owner: str
+    data: bytes
+
+    def __repr__(self) -> str:
+        return f"FileToWrite({self.path!r}, {len(self.data)} bytes)"

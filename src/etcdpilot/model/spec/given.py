@@ -1,0 +1,123 @@
+"""Certificates that the user provides, and what was found in their files."""
+
+from __future__ import annotations
+
+import hashlib
+
+from etcdpilot.libs import pem
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.files import FileObservation, ProvidedFile
+
+IMPORTED = "imported"  # the folder of the state directory for certificates from `pki import`
+OPERATOR_PAIR = "operator"  # the client certificate of etcdpilot
+
+
+@dataclass(frozen=True, slots=True)
+class GivenFiles:
+    """Paths, absolute or in the state directory. `{name}` is replaced by the member's name."""
+
+    server_cert: str
+    server_key: str
+    peer_cert: str
+    peer_key: str
+    client_ca: str
+    peer_ca: str
+    operator_cert: str
+    operator_key: str
+
+    def of(self, role: str, member: str = "") -> str:
+        """The path of one role (`server_cert`) for one member."""
+        path: str = getattr(self, role)
+        return path.replace("{name}", member)
+
+    @property
+    def imported(self) -> bool:
+        """Whether they come from `pki import`."""
+        return self.server_cert.startswith(f"{IMPORTED}/")
+
+
+def requested_files(*, one_pair: bool = False) -> GivenFiles:
+    """The paths of imported certificates. `one_pair`: members use the same one for peers and
+    clients."""
+    peer = "server" if one_pair else "peer"
+    return GivenFiles(
+        server_cert=f"{IMPORTED}/{{name}}-server.crt",
+        server_key=f"{IMPORTED}/{{name}}-server.key",
+        peer_cert=f"{IMPORTED}/{{name}}-{peer}.crt",
+        peer_key=f"{IMPORTED}/{{name}}-{peer}.key",
+        client_ca=f"{IMPORTED}/client-ca.crt",
+        peer_ca=f"{IMPORTED}/peer-ca.crt",
+        operator_cert=f"{IMPORTED}/{OPERATOR_PAIR}.crt",
+        operator_key=f"{IMPORTED}/{OPERATOR_PAIR}.key",
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Signer:
+    """A given authority that signs for this cluster: the paths of its certificate and its key."""
+
+    certificate: str
+    key: str
+
+
+@dataclass(frozen=True, slots=True)
+class GivenPair:
+    """One certificate with its key. `facts`: None if the certificate cannot be read."""
+
+    owner: str  # a member's name, or `operator`
+    purpose: Purpose
+    path: str
+    facts: CertificateFacts | None
+    findings: tuple[Finding, ...]
+    hosts: tuple[str, ...] = ()  # what it must name
+
+
+@dataclass(frozen=True, slots=True)
+class SignerObservation:
+    """The present state of a given authority. `facts`: None if the certificate cannot be read."""
+
+    facts: CertificateFacts | None
+    findings: tuple[Finding, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class GivenObservation:
+    """All given certificates, and the findings.
+
+    `hashes` and `key_hashes`: by path, the SHA-256 of the certificates and of the key in a file, as
+    clean PEM. One file may have both. `saved_keys`: the SHA-256 of files of keys as they were
+    saved, if etcd can read them so.
+    """
+
+    hashes: tuple[tuple[str, str], ...] = ()
+    pairs: tuple[GivenPair, ...] = ()
+    authorities: tuple[Finding, ...] = ()
+    breaks: tuple[
+        Finding, ...
+    ] = ()  # certificates that would be rejected while the files are replaced
+    signer: SignerObservation | None = None
+    key_hashes: tuple[tuple[str, str], ...] = ()
+    saved_keys: tuple[tuple[str, str], ...] = ()
+
+    def sha256(self, file: ProvidedFile) -> str:
+        """Empty if the file is missing, or cannot be used."""
+        return dict(self.key_hashes if file.is_key else self.hashes).get(file.path, "")
+
+    def is_installed(self, file: ProvidedFile, there: FileObservation) -> bool:
+        """Whether etcd reads the content of `file` from `there`.
+
+        Comments and line ends do not count: writing a file of CAs again would cost a restart.
+        """
+        if there.sha256 == self.sha256(file):
+            return True
+        if file.is_key:  # never read from a host
+            return (file.path, there.sha256) in self.saved_keys
+        text = there.text.encode(errors="replace")
+        if not pem.is_usable_as_saved(text, is_key=False):
+            return False
+        return hashlib.sha256(pem.certificates(text)).hexdigest() == self.sha256(file)
+
+
+NOTHING_GIVEN = GivenObservation()

@@ -1,0 +1,74 @@
+"""Where the certificates of a cluster come from. Code asks the issuer for the ability or the files
+that it needs, never for the source.
+
+No field has a default, so a new source has to answer all of them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.spec.given import GivenFiles, Signer
+
+
+@dataclass(frozen=True, slots=True)
+class Issuer:
+    # The CA keys are in the state directory. etcdpilot chooses the names in certificates, and can
+    # issue, renew and rotate them.
+    issues_here: bool
+    # etcdpilot creates the CAs, so it can have separate ones for peers and clients.
+    creates_authorities: bool
+    # etcdpilot writes the certificates to the members. Otherwise it only checks them there.
+    installs_files: bool
+    # The user provides the client certificate of etcdpilot, which is copied to the state directory.
+    copies_operator: bool
+    # etcdpilot has no client certificate of its own, and uses one from a member.
+    borrows_operator: bool
+    # The user's files on this machine. They are checked before each plan.
+    provided_files: GivenFiles | None
+    provided_authority: Signer | None
+
+
+def own_issuer(signer: Signer | None = None) -> Issuer:
+    """etcdpilot signs, with its own CAs or with `signer`."""
+    return Issuer(
+        issues_here=True,
+        creates_authorities=signer is None,
+        installs_files=True,
+        copies_operator=False,
+        borrows_operator=False,
+        provided_files=None,
+        provided_authority=signer,
+    )
+
+
+def given_issuer(files: GivenFiles) -> Issuer:
+    """Somebody else signs, and etcdpilot installs the files."""
+    return Issuer(
+        issues_here=False,
+        creates_authorities=False,
+        installs_files=True,
+        copies_operator=True,
+        borrows_operator=False,
+        provided_files=files,
+        provided_authority=None,
+    )
+
+
+def installed_issuer() -> Issuer:
+    """Somebody else installs and renews the certificates on the hosts."""
+    return Issuer(
+        issues_here=False,
+        creates_authorities=False,
+        installs_files=False,
+        copies_operator=False,
+        borrows_operator=True,
+        provided_files=None,
+        provided_authority=None,
+    )
+
+
+def external_issuer() -> Issuer:
+    """Somebody else manages the cluster, and the user's options name a client certificate."""
+    return replace(installed_issuer(), borrows_operator=False)

@@ -1,0 +1,94 @@
+"""How a cluster whose release has no learners gets a new member.
+
+etcd before 3.4 ignores the request for a learner and adds a voter. That voter counts for the quorum
+before it has started. So such a cluster is upgraded first, which needs all its members.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, Command, Part, Remedy, Word
+from etcdpilot.model.etcd.releases import OLDEST_TO_UPGRADE
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+
+UPGRADE_FIRST = "The upgrade comes first, because etcd before 3.4 has no learners."
+
+
+@dataclass(frozen=True, slots=True)
+class UpgradeFirst:
+    """The advice for a cluster whose oldest `release` has no learners.
+
+    `down`: members that do not answer.
+    """
+
+    release: Version
+    managed: bool
+    down: tuple[str, ...] = ()
+    needs_directory: bool = False
+    needs_host: bool = True
+
+    @classmethod
+    def of(cls, wanted: ClusterSpec, release: Version, down: tuple[str, ...] = ()) -> UpgradeFirst:
+        named = isinstance(wanted.source, Directory)
+        return cls(release, wanted.has_hosts, down, named, wanted.abilities.needs_host)
+
+    def steps(self, joining: Iterable[Word], leaving: Iterable[Word] = ()) -> Remedy:
+        """One line for each thing to do. Members that are down leave before the upgrade."""
+        gone = dict.fromkeys((*leaving, *self.down))
+        host = "HOST" if self.needs_host else ""
+        names = gone | dict.fromkeys(joining)
+        return Remedy(
+            *(Command("member remove {}", name) for name in gone),
+            *self.upgrade(),
+            *(Command("member add {}", name, final=True).plus(host) for name in names),
+        )
+
+    def upgrade(self) -> tuple[str | Command, ...]:
+        """The lines that lead to etcd 3.4."""
+        lines = [f"3.{minor}" for minor in range(self.release.minor + 1, 5)]
+        if not self.managed:
+            return (f"    Upgrade etcd to {', then to '.join(lines)}, one member at a time.",)
+        ours = Command("upgrade 3.4").plus("--etcd-dir DIR" if self.needs_directory else "")
+        if self.release.line >= OLDEST_TO_UPGRADE:
+            return (ours,)
+        return (
+            f"    Upgrade etcd by hand to {', then to '.join(lines[:-1])}, one member at a time.",
+            "    Write that release into the cluster file, as etcd.version.",
+            ours,
+        )
+
+    def corrected(self, advice: Advice) -> Advice:
+        """The advice, with these steps in place of each command that adds a member."""
+        if not any(map(adds_member, Remedy(advice).commands)):
+            return advice
+        return Remedy(*map(self._corrected_line, Remedy(advice).lines()), UPGRADE_FIRST)
+
+    def _corrected_line(self, line: tuple[Part, ...]) -> Remedy:
+        for place, part in enumerate(line):
+            if isinstance(part, Command) and adds_member(part):
+                name = part.arguments[:1]
+                steps = self.steps(name, name if part.verb == "member replace" else ())
+                before, after = trimmed(line[:place]), trimmed(line[place + 1 :])
+                return Remedy(before, steps, self._corrected_line(after))
+        return Remedy(line)
+
+
+def adds_member(command: Command) -> bool:
+    return command.verb in ("member add", "member replace") and not command.final
+
+
+def trimmed(parts: tuple[Part, ...]) -> tuple[Part, ...]:
+    """A piece of a line, without the spaces and the full stop that stood next to a command."""
+    if parts and isinstance(parts[0], str):
+        parts = (parts[0].lstrip(". "), *parts[1:])
+    if parts and isinstance(parts[-1], str):
+        parts = (*parts[:-1], parts[-1].rstrip())
+    return tuple(filter(None, parts))
+
+
+def workable(advice: Advice, first: UpgradeFirst | None) -> Advice:
+    """The advice as it works for this cluster. `first` is None if it has learners."""
+    return first.corrected(advice) if first else advice

@@ -1,0 +1,104 @@
+"""Users and roles of etcd's access control: as the cluster file lists them under `auth`, and as the
+cluster has them."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.etcd.answers import Access
+from etcdpilot.model.sentences import quoted
+
+ROOT = "root"  # the user and the role that may do everything; etcdpilot itself uses it
+
+
+class Login(Enum):
+    """How a user proves who it is: with a certificate whose common name is its name, or with a
+    password."""
+
+    CERTIFICATE = "certificate"
+    PASSWORD = "password"
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """Access to `key`, or to the keys from `key` up to `end`, as in `Permission`."""
+
+    access: Access
+    key: str
+    end: str = ""
+
+    @property
+    def keys(self) -> tuple[str, str]:
+        return self.key, self.end
+
+    @property
+    def where(self) -> str:
+        if not self.end:
+            return quoted(self.key)
+        if self.keys == ("\0", "\0"):
+            return "all keys"
+        if self.end == self.key[:-1] + chr(ord(self.key[-1:] or "\0") + 1):
+            return quoted(f"{self.key}*")
+        if self.end == "\0":
+            return f"{quoted(self.key)} …"
+        return f"{quoted(self.key)} … {quoted(self.end)}"
+
+    def __str__(self) -> str:
+        does = "read and write" if self.access is Access.READWRITE else self.access.value
+        return f"{does} {self.where}"
+
+
+@dataclass(frozen=True, slots=True)
+class RoleSpec:
+    name: str
+    grants: tuple[Grant, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class UserSpec:
+    """`password_file`: on this machine. If it is empty, etcdpilot creates a password and keeps it
+    in the state directory."""
+
+    name: str
+    roles: tuple[str, ...]
+    login: Login
+    password_file: str = ""
+
+
+def operator_user(encrypted: bool) -> UserSpec:
+    """The user of etcdpilot itself. It has a password too, in case a certificate is not enough."""
+    return UserSpec(ROOT, (ROOT,), Login.CERTIFICATE if encrypted else Login.PASSWORD)
+
+
+@dataclass(frozen=True, slots=True)
+class AuthSpec:
+    """All users and roles except `root`."""
+
+    enabled: bool
+    roles: tuple[RoleSpec, ...]
+    users: tuple[UserSpec, ...]
+
+    def user(self, name: str) -> UserSpec | None:
+        return next((user for user in self.users if user.name == name), None)
+
+
+@dataclass(frozen=True, slots=True)
+class AuthObservation:
+    """Users and roles of the cluster.
+
+    `known`: whether etcdpilot has changed them before.
+
+    `checked`: whether the access of programs was checked after authentication was enabled.
+
+    `logins_due`: users whose login must be set again, because the password has changed or the
+    cluster was restored. `programs`: those that used each user after the last change.
+    """
+
+    enabled: bool = False
+    roles: tuple[RoleSpec, ...] = ()
+    users: tuple[tuple[str, tuple[str, ...]], ...] = ()  # name, roles
+    logins_due: tuple[str, ...] = ()
+    programs: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    checked: bool = True
+    known: bool = True

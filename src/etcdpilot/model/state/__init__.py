@@ -1,0 +1,1 @@
+"""What is observed and recorded about a cluster."""

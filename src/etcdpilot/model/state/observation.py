@@ -1,0 +1,254 @@
+"""The observed state of a cluster: hosts, processes, and answers of etcd."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.member_refs import earlier
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.returned import OfFormerCluster, ReturnedMember
+
+if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+    from etcdpilot.model.spec.certificates import CertificateFacts
+    from etcdpilot.model.spec.consumers import ConsumerObservation
+    from etcdpilot.model.spec.files import FileObservation
+    from etcdpilot.model.spec.users import AuthObservation
+    from etcdpilot.model.state.last_run import LastRun
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    """Hardware and system of a host. Memory in bytes; `clock` in seconds since 1970."""
+
+    architecture: str  # amd64, arm64, or what uname says
+    system: str
+    systemd: int  # 0 where there is none
+    cores: int
+    memory: int
+    clock: float
+    rotating_disk: bool
+    shares_disk_with: tuple[str, ...]  # /var/lib/docker, /var/lib/postgresql, …
+    free_bytes: int  # on the file system of the data directory
+    boot: str = ""  # changes with each boot; the same in all containers of one machine
+    filesystem: str = ""  # its kind, as `stat -f` calls it: ext2/ext3, xfs, nfs, …
+
+
+@dataclass(frozen=True, slots=True)
+class Process:
+    """A running etcd: its arguments without argv[0], its ETCD_* environment, the file it runs."""
+
+    pid: int
+    executable: str
+    arguments: tuple[str, ...]
+    environment: tuple[tuple[str, str], ...]
+    started: float = 0.0  # seconds since 1970 by the host's present clock; 0 if unknown
+    directory: str = ""  # in which it runs, for relative paths; empty if unknown
+    config: str = ""  # the text of its configuration file, which replaces all other options
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceObservation:
+    """The state of a systemd unit, or of the process of a local member."""
+
+    fragment: str  # the unit file in force; empty when there is none
+    enabled: bool
+    active: str  # active, activating, deactivating, inactive, failed
+    result: str  # success, exit-code, timeout, …
+    restarts: int
+    log_tail: tuple[str, ...]  # the last lines it wrote, oldest first; filled when it is not active
+    drop_ins: tuple[str, ...] = ()  # further files that change the unit
+
+    @property
+    def is_stopping(self) -> bool:
+        """Its process may still exist, but serves no client any more."""
+        return self.active == "deactivating"
+
+    @property
+    def has_ended(self) -> bool:
+        """Nothing starts it again by itself."""
+        return self.active in ("inactive", "failed")
+
+
+@dataclass(frozen=True, slots=True)
+class DataObservation:
+    """A data directory. `last_index`: from the names of its WAL and snapshot files, or 0.
+
+    The IDs come from the beginning of the WAL, in hex; empty if they cannot be read.
+    """
+
+    exists: bool
+    has_member: bool  # member/wal holds at least one file
+    foreign: bool  # it holds files, none of them etcd's
+    last_index: int
+    member_id: str = ""
+    cluster_id: str = ""
+    prepared: str = ""  # the mark of a restore whose data is ready next to it
+    snapshot_index: int = 0  # of its newest raft snapshot, from which a start reads the log
+    blank: bool = False  # its log has no entry and no vote
+
+
+@dataclass(frozen=True, slots=True)
+class Marker:
+    """`etcdpilot.json` on a host: the identity of its cluster, for all state directories."""
+
+    cluster: str
+    member: str
+    cluster_id: str  # hex; empty until the cluster has formed
+    member_ids: tuple[tuple[str, str], ...]  # name, hex ID
+    token_hash: str
+    last_index: int
+    last_run: LastRun | None = None  # None from an older etcdpilot, or before the first start
+
+
+@dataclass(frozen=True, slots=True)
+class InstalledEtcd:
+    """Any etcd that runs on a host, or that systemd or Kubernetes would start there."""
+
+    # `etcd.service`, the path of a static pod's manifest, or empty: started by hand or in a
+    # container
+    unit: str
+    file: str  # the unit file or the manifest
+    running: bool
+    enabled: bool  # it starts when the host boots
+    program: str  # what its unit starts
+    version: str  # empty where it is not known
+    data: str  # its data directory; empty where it is not known
+    has_data: bool  # a write-ahead log is there
+    member_id: str  # hex, of its data; empty where there is none
+    cluster_id: str
+    ports: tuple[int, ...]
+    marker: Known[Marker] | Absent | Unknown  # of the etcdpilot cluster that it belongs to
+    pid: int = 0
+    in_container: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class HostObservation:
+    machine: Machine
+    files: tuple[FileObservation, ...]
+    certificates: tuple[tuple[str, CertificateFacts], ...]  # path, what the certificate there says
+    binary: Known[Version] | Absent | Unknown  # what the wanted binary path runs
+    service: ServiceObservation
+    process: Process | None
+    data: DataObservation
+    marker: Known[Marker] | Absent | Unknown
+    busy_ports: tuple[int, ...]  # wanted ports on which something listens
+    interface_addresses: tuple[tuple[str, str], ...] = ()  # interface, address
+    sources: tuple[
+        str, ...
+    ] = ()  # the addresses that its connections to the other members come from
+    etcds: tuple[InstalledEtcd, ...] = ()  # every other etcd on the host
+    failed_backup: str = ""  # the unit that takes backups on the host, if its last run failed
+    installed: bool = True  # whether etcdpilot has installed `binary`; not asked for local members
+
+    @property
+    def runs(self) -> bool:
+        return self.process is not None
+
+    @property
+    def is_starting(self) -> bool:
+        """It is not ready yet, or has failed and will be started again."""
+        return self.service.active == "activating"
+
+    @property
+    def is_stopping(self) -> bool:
+        return self.service.is_stopping
+
+    @property
+    def is_up(self) -> bool:
+        """Whether it runs, or soon will."""
+        return self.runs or self.is_starting or self.service.active == "active"
+
+    @property
+    def is_enabled(self) -> bool:
+        """Only means something with the ability `starts_at_boot`."""
+        return self.service.enabled
+
+    @property
+    def started(self) -> float:
+        """Seconds since 1970 by the host's clock; 0 if it does not run, or if that is unknown."""
+        return self.process.started if self.process else 0.0
+
+    def once_stopped(self) -> HostObservation:
+        """The expected state after it was stopped and disabled."""
+        service = replace(self.service, enabled=False, active="inactive")
+        return replace(self, process=None, service=service, busy_ports=())
+
+    def has_installed(self, release: Version) -> bool:
+        """An etcd of somebody else does not count: it has no folder with its etcdutl, and its owner
+        may replace it."""
+        return self.installed and self.binary == Known(release)
+
+    def file(self, path: str) -> FileObservation | None:
+        return next((file for file in self.files if file.path == path), None)
+
+    def certificate(self, path: str) -> CertificateFacts | None:
+        return next((facts for where, facts in self.certificates if where == path), None)
+
+
+@dataclass(frozen=True, slots=True)
+class LoginRefused(Unknown):
+    """In place of a member's status. etcd checks a login only after a linearizable read, so the
+    member runs, and has a quorum."""
+
+
+@dataclass(frozen=True, slots=True)
+class EtcdObservation:
+    """The answers of etcd. For a member without a status, the reason."""
+
+    members: Known[tuple[MemberEntry, ...]] | Unknown
+    statuses: tuple[
+        tuple[str, Known[MemberStatus] | Unknown], ...
+    ]  # by name in the cluster file, or by first URL
+    alarms: tuple[Alarm, ...] = ()
+
+    def status(self, name: str) -> Known[MemberStatus] | Unknown:
+        """Until it restarts, a member answers only at its earlier address."""
+        found = dict(self.statuses)
+        own = found.get(name, Unknown("it is not in the member list"))
+        before = found.get(earlier(name))
+        return before if isinstance(own, Unknown) and isinstance(before, Known) else own
+
+    @property
+    def refusing(self) -> dict[str, LoginRefused]:
+        """The members that refuse the login. Empty if another one accepts it: then they are of
+        another cluster."""
+        if any(isinstance(status, Known) for _, status in self.statuses):
+            return {}
+        return {name: each for name, each in self.statuses if isinstance(each, LoginRefused)}
+
+    @property
+    def returned(self) -> tuple[ReturnedMember, ...]:
+        """Those that answer with a former ID of this cluster."""
+        return tuple(
+            status.member(name)
+            for name, status in self.statuses
+            if isinstance(status, OfFormerCluster)
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """All hosts of the cluster file, and the cluster, at one time."""
+
+    hosts: tuple[tuple[str, Known[HostObservation] | Unknown], ...]  # by member name
+    etcd: EtcdObservation
+    membership: Membership
+    consumers: tuple[tuple[str, Known[ConsumerObservation] | Unknown], ...] = ()  # by title
+    users: Known[AuthObservation] | Unknown = Unknown("etcd was not asked for its users")
+
+    def host(self, member: str) -> Known[HostObservation] | Unknown:
+        return dict(self.hosts).get(member, Unknown("it is not in the cluster file"))
+
+    @property
+    def reachable(self) -> dict[str, HostObservation]:
+        return {name: host.value for name, host in self.hosts if isinstance(host, Known)}
+
+    @property
+    def unreachable(self) -> dict[str, str]:
+        return {name: host.why for name, host in self.hosts if isinstance(host, Unknown)}

@@ -1,0 +1,201 @@
+"""A restore of a whole cluster: its source, and the new identity of the cluster.
+
+The restored cluster has a new token, and so new IDs. An old member that starts again can neither
+join it nor be mistaken for one of its members.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
+from etcdpilot.libs.snapshot.values import KeysHash
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.users import AuthObservation, AuthSpec
+from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
+
+V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
+V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. Back up the v2 keys separately."
+
+MiB = 1 << 20
+DEFAULT_QUOTA = 2 << 30  # bytes; etcd's own, when no option names another
+
+
+@dataclass(frozen=True, slots=True)
+class Programs:
+    """Programs that keep their state in a snapshot, and must be stopped before it is restored."""
+
+    patroni: tuple[str, ...] = ()  # where each Patroni cluster has its keys: /service/NAME
+    kubernetes: bool = False
+    patroni_hosts: tuple[str, ...] = ()  # as the cluster file lists them
+    kubernetes_hosts: tuple[str, ...] = ()
+
+    @property
+    def before_restore(self) -> tuple[Advice, ...]:
+        """What to do before the restore, a line each; empty if nothing."""
+        lines: list[Advice] = []
+        if self.kubernetes:
+            lines.append(
+                f"Kubernetes: stop every kube-apiserver{on_hosts(self.kubernetes_hosts)}. Start them again after the restore."
+            )
+        if self.patroni:
+            lines += [
+                f"Patroni ({', '.join(self.patroni)}): after the restore, etcd names the server that was the primary "
+                "when the backup was taken, and `patronictl pause` is off.",
+                "To keep the present primary:",
+                "    1. patronictl pause --wait",
+                f"    2. stop Patroni{on_hosts(self.patroni_hosts) or ' on every host'}; PostgreSQL continues to run",
+                "    3. restore",
+                *("    4. " + Command("ctl -- del {}/leader", prefix) for prefix in self.patroni),
+                "    5. start Patroni on the host of the primary, then on the others, then: "
+                + Command.shell("patronictl resume"),
+            ]
+        return tuple(lines)
+
+    @property
+    def after_restore(self) -> tuple[Advice, ...]:
+        """What to do after the restore, a line each; empty if nothing."""
+        lines: list[Advice] = []
+        if self.kubernetes:
+            lines.append(
+                "Kubernetes: start every kube-apiserver, then restart controllers, schedulers and kubelets."
+            )
+        if self.patroni:
+            lines += [
+                "Patroni, if you stopped it:",
+                *(Remedy(Command("ctl -- del {}/leader", prefix)) for prefix in self.patroni),
+                "    Start it on the host of the primary, then on the others, then: "
+                + Command.shell("patronictl resume"),
+            ]
+        return tuple(lines)
+
+
+def on_hosts(hosts: tuple[str, ...]) -> str:
+    return f" on {listed(hosts)}" if hosts else ""
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreSource:
+    """A verified snapshot. `keys_hash`: the hash that the restored members must have."""
+
+    path: str  # on this machine, absolute
+    name: str  # for the user
+    size: int
+    sha256: str
+    revision: int
+    keys_hash: KeysHash | None
+    has_checksum: bool = True  # False: a copied member/snap/db
+    alarms: tuple[str, ...] = ()
+    auth_enabled: bool = False
+    etcd: str = ""  # the newest version that may have written it, such as `3.6.0`, or empty
+    programs: Programs = Programs()
+    seen: int = 0  # the highest revision that the cluster is known to have reached
+    bump: int = 0  # what takes the revision of its last record above that; 0 to keep it
+    accepted_loss: tuple[str, ...] = ()  # what it lacks of the logs of survivors, in sentences
+    auth: AuthObservation | None = None  # None in the records of earlier releases
+    auth_was_enabled: bool = False  # in the cluster that it replaces, if that is known
+
+    def differences_from(self, wanted: AuthSpec | None) -> AuthDifferences | None:
+        """Except for passwords, of which a snapshot has only hashes."""
+        if self.auth is None:
+            return None
+        return auth_differences(wanted, self.auth, was_enabled=self.auth_was_enabled)
+
+    def revision_after(self, bump: int) -> int:
+        """At which a cluster begins that is restored with this bump."""
+        if not bump:
+            return self.revision
+        return self.keys_hash.revision if self.keys_hash else bump
+
+
+@dataclass(frozen=True, slots=True)
+class Restore:
+    """Recorded before the first change, so that the next run continues after an interruption."""
+
+    verb: str  # what began it: `restore`, `recover quorum`
+    source: RestoreSource
+    token: str
+    cluster_id: str  # hex
+    member_ids: tuple[tuple[str, str], ...]  # of the members it begins with
+    bump: int  # added to the revision; 0 to keep it
+    lost: tuple[str, ...] = ()  # members whose machines were confirmed to be gone
+    started: bool = False  # every member answered as the new cluster
+    done: bool = False
+    kept: tuple[tuple[str, str], ...] = ()  # by member, where its data from before is now
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        return tuple(name for name, _ in self.member_ids)
+
+    @property
+    def mark(self) -> str:
+        """Identifies the data of this restore."""
+        return f"{self.source.sha256} {self.cluster_id} {self.bump}"
+
+    @property
+    def first_revision(self) -> int:
+        return self.source.revision_after(self.bump)
+
+    def is_of(self, sha256: str) -> bool:
+        return self.source.sha256 == sha256
+
+    def moved_on(self, *, done: bool = False) -> Restore:
+        return replace(self, started=True, done=done)
+
+
+@dataclass(frozen=True, slots=True)
+class Former:
+    """The identity of this cluster before a restore, which some hosts may still have."""
+
+    cluster_id: str  # hex
+    token_hash: str
+    until: str  # ISO 8601
+
+
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """The identity of a restored member."""
+
+    name: str
+    peer_urls: tuple[str, ...]
+
+
+def identity_of(
+    members: tuple[Restored, ...], token: str
+) -> tuple[str, tuple[tuple[str, str], ...]]:
+    """The cluster's ID, and each member's, that a restore with this token gives; hex."""
+    ids = {each.name: member_id(each.peer_urls, token) for each in members}
+    return as_hex(cluster_id(ids.values())), tuple(
+        (name, as_hex(value)) for name, value in sorted(ids.items())
+    )
+
+
+def can_bump(version: Version | None) -> bool:
+    """Whether its restore takes `--bump-revision` and `--mark-compacted`: 3.4.27, 3.5.10 and 3.6
+    brought them."""
+    if version is None:
+        return False
+    first = {(3, 4): Version(3, 4, 27), (3, 5): Version(3, 5, 10)}
+    return version >= first.get(version.line, Version(3, 6, 0))
+
+
+def restore_flags(
+    restore: Restore, member: str, peers: tuple[tuple[str, tuple[str, ...]], ...]
+) -> tuple[str, ...]:
+    """The options of `snapshot restore` for one member, except the file and the data directory."""
+    cluster = ",".join(f"{name}={url}" for name, urls in peers for url in urls)
+    own = dict(peers)[member]
+    flags = [
+        f"--name={member}",
+        f"--initial-cluster={cluster}",
+        f"--initial-cluster-token={restore.token}",
+        f"--initial-advertise-peer-urls={','.join(own)}",
+    ]
+    if restore.bump:
+        flags += [f"--bump-revision={restore.bump}", "--mark-compacted=true"]
+    if not restore.source.has_checksum:
+        flags.append("--skip-hash-check=true")
+    return tuple(flags)

@@ -1,0 +1,1 @@
+"""The closed set of steps, by subject."""

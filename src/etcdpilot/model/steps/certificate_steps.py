@@ -1,0 +1,85 @@
+"""Steps that change certificate authorities and the certificate of etcdpilot itself."""
+
+from __future__ import annotations
+
+from typing import assert_never
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.rotation import RotationPhase
+from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, Trait
+
+
+@dataclass(frozen=True, slots=True)
+class CreateAuthorities(KeepsMembership):
+    """Changes only this machine, which the keys never leave. `how`: make them, use given ones, or
+    encrypt their keys."""
+
+    names: tuple[str, ...]
+    how: str = "make"
+
+    traits = Trait.NONE
+    hosts = ()
+
+    @property
+    def signs(self) -> bool:
+        return bool(self.names)
+
+    def __str__(self) -> str:
+        issues = self.names and self.how != "seal"
+        return (
+            f"{self.title} and issue etcdpilot's own client certificate" if issues else self.title
+        )
+
+    @property
+    def title(self) -> str:
+        if not self.names:
+            return "copy etcdpilot's own client certificate to the state directory"
+        if self.how == "seal":
+            return f"encrypt the keys of {listed(self.names)} with the passphrase"
+        authorities = "authority" if len(self.names) == 1 else "authorities"
+        return f"{self.how} the certificate {authorities} {listed(self.names)}"
+
+
+@dataclass(frozen=True, slots=True)
+class IssueOperatorCertificate(KeepsMembership, HasReason):
+    """The client certificate of etcdpilot itself, and the CAs that it trusts. Changes only this
+    machine."""
+
+    because: str
+
+    traits = Trait.PART_OF_RENEWAL
+    signs = True
+    hosts = ()
+
+    @property
+    def action(self) -> str:
+        return "issue etcdpilot's own client certificate"
+
+
+@dataclass(frozen=True, slots=True)
+class AdvanceCaRotation(KeepsMembership):
+    """To the next phase of a CA rotation. It is recorded on this machine before any host is
+    changed."""
+
+    names: tuple[str, ...]
+    to: RotationPhase
+
+    traits = Trait.NONE
+    signs = True
+    hosts = ()
+
+    def __str__(self) -> str:
+        match self.to:
+            case RotationPhase.TRUSTING:
+                return f"create a new {listed(self.names)}, trusted next to the old"
+            case RotationPhase.ISSUING:
+                return f"sign with the new {listed(self.names)} from now on"
+            case RotationPhase.RETIRING:
+                return f"stop trusting the old {listed(self.names)}"
+            case RotationPhase.DONE:
+                return f"archive the old {listed(self.names)}"
+            case RotationPhase.RESCUING:
+                return f"create a new {listed(self.names)} instead of the old"
+            case _:
+                assert_never(self.to)

@@ -1,0 +1,91 @@
+"""The steps that keep programs working that use the cluster. Part of the closed set of
+`model/steps/steps.py`.
+"""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.files import FileSpec, LeafCertificate
+from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, Trait
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateConsumer(KeepsMembership, HasReason):
+    """Write files of one program on one host, let it read them, and wait until it works.
+
+    `urls` and `paths` (CA, certificate, key) are for its settings file. They are written when the
+    step is carried out: that file may contain secrets, which do not belong in a plan. No `urls`:
+    its settings stay.
+    """
+
+    consumer: str  # title of its ConsumerSpec
+    files: tuple[FileSpec, ...]
+    urls: tuple[str, ...]
+    paths: tuple[str, str, str]
+    reloads: bool
+    because: str
+
+    traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL
+    hosts = ()
+
+    @property
+    def signs(self) -> bool:
+        return any(isinstance(file.content, LeafCertificate) for file in self.files)
+
+    @property
+    def action(self) -> str:
+        doing = "update" if self.reloads else "write the certificate of"
+        return f"{doing} {self.consumer}"
+
+
+@dataclass(frozen=True, slots=True)
+class RenewClients(KeepsMembership):
+    """Issue certificates of `pki client` again, in the directories where it has written them.
+    Changes only this machine. `clients`: name and directory."""
+
+    clients: tuple[tuple[str, str], ...]
+
+    traits = Trait.NONE
+    signs = True
+    hosts = ()
+
+    def __str__(self) -> str:
+        places = tuple(f"{name} in {directory}" for name, directory in self.clients)
+        return f"renew the certificate of {listed(places)}"
+
+
+@dataclass(frozen=True, slots=True)
+class PauseFailover(KeepsMembership, HasReason):
+    """Patroni keeps its primary, whatever happens to etcd. `programs`: names of consumers."""
+
+    programs: tuple[str, ...]
+
+    because = "members of etcd stop"
+    traits = Trait.HARMLESS | Trait.SWITCHES_FAILOVER | Trait.PART_OF_ROTATION
+    signs = False
+    hosts = ()
+
+    @property
+    def action(self) -> str:
+        return f"pause the automatic failover of {listed(self.programs)}"
+
+
+@dataclass(frozen=True, slots=True)
+class ResumeFailover(KeepsMembership):
+    """Also carried out if a step before it has failed."""
+
+    programs: tuple[str, ...]
+
+    traits = (
+        Trait.HARMLESS
+        | Trait.AFTER_FAILURE
+        | Trait.SWITCHES_FAILOVER
+        | Trait.HOUSEKEEPING
+        | Trait.PART_OF_RENEWAL
+    )
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return f"resume the automatic failover of {listed(self.programs)}"

@@ -1,0 +1,128 @@
+"""Steps that change the members of a cluster, or their leader."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, StepFacts, Trait
+
+
+@dataclass(frozen=True, slots=True)
+class MoveLeader(KeepsMembership):
+    """Transfers the leadership, so that no write fails when the old leader stops."""
+
+    leader: str
+    to: str
+
+    traits = Trait.HARMLESS | Trait.ONLY_REQUESTS | Trait.PART_OF_ROTATION
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return f"hand the leadership of {self.leader} to {self.to}"
+
+
+@dataclass(frozen=True, slots=True)
+class ProbePeer(OfMember, KeepsMembership):
+    """Listens for a moment on the peer port of a new member, and lets the voters connect with TLS.
+    This finds a closed firewall or a wrong certificate before the cluster is changed."""
+
+    member: str
+    peer_urls: tuple[str, ...]
+    voters: tuple[tuple[str, tuple[str, ...]], ...]  # name, peer URLs
+
+    traits = Trait.HARMLESS
+    signs = False
+
+    def __str__(self) -> str:
+        names = tuple(name for name, _ in self.voters)
+        return f"probe {listed(self.peer_urls)} from {listed(names)}, before {self.member} is registered"
+
+    @property
+    def title(self) -> str:
+        return f"check that the other members can reach {self.member}"
+
+
+@dataclass(frozen=True, slots=True)
+class AddLearner(StepFacts):
+    member: str
+    peer_urls: tuple[str, ...]
+
+    traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
+    signs = False
+    hosts = ()
+
+    def after(self, before: Membership) -> Membership:
+        return before.with_state(self.member, MemberState.ADDED)
+
+    def __str__(self) -> str:
+        return f"add {self.member} as a learner at {listed(self.peer_urls)}"
+
+
+@dataclass(frozen=True, slots=True)
+class StartLearner(OfMember):
+    """The first start of a member that joins. Its files list the members of the cluster."""
+
+    member: str
+
+    traits = Trait.STARTS
+    signs = False
+
+    def after(self, before: Membership) -> Membership:
+        return before.with_state(self.member, MemberState.LEARNING)
+
+    def __str__(self) -> str:
+        return f"start {self.member} as a learner"
+
+
+@dataclass(frozen=True, slots=True)
+class PromoteLearner(StepFacts):
+    member: str
+
+    traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
+    signs = False
+    hosts = ()
+
+    def after(self, before: Membership) -> Membership:
+        return before.with_state(self.member, MemberState.VOTING)
+
+    def __str__(self) -> str:
+        return f"promote {self.member} to voter"
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveMember(HasReason):
+    member: str
+    member_id: str  # hex
+    because: str
+
+    # Possible during an alarm: a dead or damaged member may prevent its repair.
+    traits = Trait.NEEDS_MAJORITY | Trait.MEETS_PEERS_AGAIN | Trait.INTERRUPTS_CLIENTS
+    signs = False
+    hosts = ()
+
+    def after(self, before: Membership) -> Membership:
+        return before.with_state(self.member, MemberState.ABSENT)
+
+    @property
+    def action(self) -> str:
+        name = self.member
+        if role_of(name) is MemberRole.RETIRED:  # its successor has the same name
+            name = f"the old {plain_name(name)}"
+        return f"remove {name} ({self.member_id})"
+
+
+@dataclass(frozen=True, slots=True)
+class UpdateMember(KeepsMembership):
+    member: str
+    member_id: str  # hex
+    peer_urls: tuple[str, ...]
+
+    traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return f"change the address of {self.member} in the member list to {listed(self.peer_urls)}"

@@ -1,0 +1,70 @@
+"""Steps that prepare a cluster for another release of etcd."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, Trait
+
+
+@dataclass(frozen=True, slots=True)
+class CancelDowngrade(KeepsMembership):
+    """End a downgrade that is no longer wanted. Otherwise the cluster would keep the older
+    version."""
+
+    traits = Trait.HARMLESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return "cancel the downgrade of the cluster, if there is one"
+
+
+@dataclass(frozen=True, slots=True)
+class SaveRaftSnapshots(KeepsMembership, HasReason):
+    """etcd 3.7 cannot read some log entries of 3.5. A member that starts reads only those after its
+    newest raft snapshot."""
+
+    members: tuple[str, ...]
+
+    because = "etcd 3.7 cannot read the log of 3.5"
+    traits = Trait.HARMLESS
+    signs = False
+    hosts = ()
+
+    @property
+    def action(self) -> str:
+        return f"let {', '.join(self.members)} save a raft snapshot"
+
+
+@dataclass(frozen=True, slots=True)
+class EnableDowngrade(KeepsMembership):
+    version: str
+
+    traits = Trait.BLOCKED_BY_ALARM
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return f"allow the cluster to downgrade to {self.version.rpartition('.')[0]}"
+
+
+@dataclass(frozen=True, slots=True)
+class CheckStoredMembership(KeepsMembership):
+    """Read the member list in a snapshot of each member, and look for data of the v2 API. etcd 3.6
+    uses the list on the disk, where 3.5 used the one in memory, and does not start with such data.
+    """
+
+    members: tuple[str, ...]
+
+    traits = Trait.HARMLESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        names = listed(self.members)
+        return f"check that the databases of {names} have the right list of members, and no data of the v2 API"
+
+    @property
+    def title(self) -> str:
+        return f"check the databases of {listed(self.members)} for the upgrade"

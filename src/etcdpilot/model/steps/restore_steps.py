@@ -1,0 +1,91 @@
+"""Steps that restore a whole cluster."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMembers, Trait
+
+
+@dataclass(frozen=True, slots=True)
+class PrepareData(OfMembers, KeepsMembership):
+    """Restore the data next to the old data, while the members still run."""
+
+    members: tuple[str, ...]
+    source: str
+
+    traits = Trait.NEEDS_NO_MEMBERS
+    signs = False
+
+    def __str__(self) -> str:
+        return f"copy {self.source} to {listed(self.members)}, check it there, and unpack it next to the old data"
+
+    @property
+    def title(self) -> str:
+        return f"unpack the snapshot on {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchToRestoredCluster(HasReason):
+    """Stop all members together, and switch to the new identity of the cluster."""
+
+    stopping: tuple[str, ...]
+    members: tuple[str, ...]  # of the new one
+    cluster_id: str  # hex
+    because: str
+
+    traits = Trait.MAY_COST_QUORUM | Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
+    signs = False
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys((*self.stopping, *self.members)))
+
+    def after(self, before: Membership) -> Membership:
+        return Membership.from_states(dict.fromkeys(self.members, MemberState.DOWN))
+
+    @property
+    def action(self) -> str:
+        together = " together" if len(self.stopping) > 1 else ""
+        ends = f"stop {listed(self.stopping)}{together} and " if self.stopping else ""
+        return f"{ends}switch to the restored cluster {self.cluster_id}"
+
+    @property
+    def title(self) -> str:
+        stops = f"stop {listed(self.stopping)}, and " if self.stopping else ""
+        return f"{stops}give the cluster a new ID"
+
+    @property
+    def reason(self) -> str:
+        return ""
+
+
+@dataclass(frozen=True, slots=True)
+class ActivateRestoredData(OfMembers, KeepsMembership):
+    members: tuple[str, ...]
+
+    traits = Trait.NONE
+    signs = False
+
+    def __str__(self) -> str:
+        return f"activate the restored data of {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class ProveRestored(KeepsMembership):
+    """Check reads, a write and the keys on every member. Alarms from the snapshot are disarmed."""
+
+    members: tuple[str, ...]
+    source: str
+
+    traits = Trait.HARMLESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return f"check that {listed(self.members)} have the keys of {self.source} and accept writes"
+
+    @property
+    def title(self) -> str:
+        return f"check the restored keys of {listed(self.members)}, and a write"

@@ -1,0 +1,139 @@
+"""The properties of each kind of step. They have no defaults, so the type checker asks for them
+when a step is added. The bases below answer several of them at once."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from enum import Flag, auto
+
+from etcdpilot.model.state.membership import Membership, MemberState
+
+# Why files are written once more after the first start: from then on members keep their data.
+HAS_FORMED = "the cluster has formed"
+
+
+class Trait(Flag):
+    """What may be true of a kind of step."""
+
+    NONE = 0
+    NEEDS_MAJORITY = auto()  # etcd itself has to commit it; without a majority it only hangs
+    BLOCKED_BY_ALARM = auto()  # not possible while an alarm is raised
+    PAUSES_MEMBER = auto()  # the member does not answer meanwhile
+    MEETS_PEERS_AGAIN = auto()  # members have to accept each other's certificates again
+    MAY_COST_QUORUM = auto()  # that is its purpose: it is asked for by name
+    NEEDS_NO_MEMBERS = auto()  # for another cluster, or at the end of this one
+    AFTER_FAILURE = auto()  # undoes an earlier step, so it is also needed if another one fails
+    HARMLESS = auto()  # keeps the cluster running as agreed, so the user is not asked again for it
+    ONLY_REQUESTS = auto()  # it asks the members that answer, and needs no access to their hosts
+    INSTALLS = auto()  # puts files or binaries on the hosts of members
+    STARTS = auto()  # a new etcd process runs afterwards
+    RESTARTS = auto()  # a running member ends, and must come back with its data
+    INTERRUPTS_CLIENTS = auto()  # they must connect or log in again, although no member pauses
+    TAKES_ACCESS = auto()  # somebody may read less afterwards
+    ENDS_CLUSTER = auto()  # its keys are not served any more afterwards
+    SWITCHES_FAILOVER = auto()  # added to a plan according to its other steps
+    ONCE_IS_ENOUGH = auto()  # an equal step later in the plan is left out
+    HOUSEKEEPING = auto()  # only finishes what was interrupted, so `up` does it too
+    PART_OF_RENEWAL = auto()  # may be due when only certificates expire
+    PART_OF_ROTATION = auto()  # may be the rest of an interrupted phase of a CA rotation
+
+
+class StepFacts(ABC):
+    """The base of all steps."""
+
+    __slots__ = ()
+
+    @property
+    @abstractmethod
+    def traits(self) -> Trait: ...
+
+    @property
+    @abstractmethod
+    def signs(self) -> bool:
+        """Whether the key of an authority is needed."""
+
+    @property
+    @abstractmethod
+    def hosts(self) -> tuple[str, ...]:
+        """The members whose hosts it changes."""
+
+    @abstractmethod
+    def after(self, before: Membership) -> Membership:
+        """The membership once it has succeeded, and the members answer."""
+
+    @property
+    def title(self) -> str:
+        """A short name for plans and progress: the sentence without its reason."""
+        return str(self)
+
+    @property
+    def reason(self) -> str:
+        return ""
+
+    def during(self, before: Membership) -> Membership:
+        """The worst membership while it is under way."""
+        return (
+            stopped(self.hosts, before)
+            if Trait.PAUSES_MEMBER in self.traits
+            else self.after(before)
+        )
+
+
+class HasReason(StepFacts):
+    """Its sentence says what it does, and why."""
+
+    __slots__ = ()
+    because: str
+
+    @property
+    @abstractmethod
+    def action(self) -> str: ...
+
+    def __str__(self) -> str:
+        return f"{self.action}, because {self.because}"
+
+    @property
+    def title(self) -> str:
+        return self.action
+
+    @property
+    def reason(self) -> str:
+        return self.because
+
+
+class KeepsMembership(StepFacts):
+    """The same members vote afterwards."""
+
+    __slots__ = ()
+
+    def after(self, before: Membership) -> Membership:
+        return before
+
+
+class OfMember(StepFacts):
+    """Changes the host of one member."""
+
+    __slots__ = ()
+    member: str
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return (self.member,)
+
+
+class OfMembers(StepFacts):
+    """Changes the hosts of its members."""
+
+    __slots__ = ()
+    members: tuple[str, ...]
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return self.members
+
+
+def stopped(members: tuple[str, ...], before: Membership) -> Membership:
+    for member in members:
+        if before.state_of(member) is MemberState.VOTING:
+            before = before.with_state(member, MemberState.DOWN)
+    return before

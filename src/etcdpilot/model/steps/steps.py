@@ -1,0 +1,362 @@
+"""Everything that a plan can do. A new kind of step is a design decision.
+
+Each kind has its properties, the membership after it, the sentence that plans show, a function in
+`applying/` that carries it out, and a test.
+"""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.member_refs import retired
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.files import FileSpec, LeafCertificate
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.certificate_steps import (
+    AdvanceCaRotation,
+    CreateAuthorities,
+    IssueOperatorCertificate,
+)
+from etcdpilot.model.steps.consumer_steps import (
+    PauseFailover,
+    RenewClients,
+    ResumeFailover,
+    UpdateConsumer,
+)
+from etcdpilot.model.steps.member_steps import (
+    AddLearner,
+    MoveLeader,
+    ProbePeer,
+    PromoteLearner,
+    RemoveMember,
+    StartLearner,
+    UpdateMember,
+)
+from etcdpilot.model.steps.release_steps import (
+    CancelDowngrade,
+    CheckStoredMembership,
+    EnableDowngrade,
+    SaveRaftSnapshots,
+)
+from etcdpilot.model.steps.restore_steps import (
+    ActivateRestoredData,
+    PrepareData,
+    ProveRestored,
+    SwitchToRestoredCluster,
+)
+from etcdpilot.model.steps.space_steps import SpaceStep
+from etcdpilot.model.steps.step_facts import (
+    HAS_FORMED,
+    HasReason,
+    KeepsMembership,
+    OfMember,
+    OfMembers,
+    Trait,
+    stopped,
+)
+from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
+from etcdpilot.model.steps.user_steps import UserStep
+
+
+@dataclass(frozen=True, slots=True)
+class InstallBinaries(OfMembers, KeepsMembership):
+    members: tuple[str, ...]
+    version: str
+
+    traits = Trait.INSTALLS | Trait.ONCE_IS_ENOUGH
+    signs = False
+
+    def __str__(self) -> str:
+        return f"install etcd {self.version} on {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class WriteFiles(KeepsMembership, HasReason):
+    """Replaces files of one or several members. Each is written under another name and then
+    renamed. Starts and stops nothing."""
+
+    files: tuple[tuple[str, tuple[FileSpec, ...]], ...]  # member, its files
+    because: str
+
+    traits = Trait.HARMLESS | Trait.INSTALLS | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
+
+    @property
+    def signs(self) -> bool:
+        return any(
+            isinstance(file.content, LeafCertificate) for _, files in self.files for file in files
+        )
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return self.members
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        return tuple(member for member, _ in self.files)
+
+    @property
+    def action(self) -> str:
+        names = tuple(
+            dict.fromkeys(file.path.rsplit("/", 1)[-1] for _, files in self.files for file in files)
+        )
+        return f"write {listed(names)} on {listed(self.members)}"
+
+    @property
+    def title(self) -> str:
+        names = {file.path.rsplit("/", 1)[-1] for _, files in self.files for file in files}
+        if all(name.endswith((".crt", ".key")) for name in names):
+            return f"write the certificates of {listed(self.members)}"
+        if self.because == HAS_FORMED or names == {"etcdpilot.json"}:
+            return f"record the ID of the cluster on {listed(self.members)}"
+        return f"configure {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class EnableServices(OfMembers, KeepsMembership):
+    members: tuple[str, ...]
+
+    traits = Trait.HARMLESS | Trait.ONCE_IS_ENOUGH | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
+    signs = False
+
+    def __str__(self) -> str:
+        return f"enable {listed(self.members)} at boot"
+
+
+@dataclass(frozen=True, slots=True)
+class StartMembers(OfMembers):
+    """All at once, because the first member of a new cluster waits for a quorum."""
+
+    members: tuple[str, ...]
+
+    traits = Trait.HARMLESS | Trait.STARTS | Trait.PART_OF_ROTATION
+    signs = False
+
+    def after(self, before: Membership) -> Membership:
+        for member in self.members:
+            replaced = retired(member)
+            # A member that is to be replaced on the same machine is started under the name of its
+            # successor.
+            is_replaced = replaced in before.names and member not in before.names
+            before = before.with_state(replaced if is_replaced else member, MemberState.VOTING)
+        return before
+
+    def __str__(self) -> str:
+        return f"start {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class RestartMember(OfMember, KeepsMembership, HasReason):
+    member: str
+    because: str
+
+    traits = (
+        Trait.BLOCKED_BY_ALARM
+        | Trait.PAUSES_MEMBER
+        | Trait.MEETS_PEERS_AGAIN
+        | Trait.HARMLESS
+        | Trait.STARTS
+        | Trait.RESTARTS
+        | Trait.PART_OF_ROTATION
+    )
+    signs = False
+
+    @property
+    def action(self) -> str:
+        return f"restart {self.member}"
+
+
+@dataclass(frozen=True, slots=True)
+class StopMembers(OfMembers, HasReason):
+    members: tuple[str, ...]
+    because: str
+
+    traits = Trait.MAY_COST_QUORUM | Trait.PART_OF_ROTATION
+    signs = False
+
+    def after(self, before: Membership) -> Membership:
+        return stopped(self.members, before)
+
+    @property
+    def action(self) -> str:
+        return f"stop {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class DisableService(OfMember, HasReason):
+    member: str
+    because: str
+
+    traits = Trait.NONE
+    signs = False
+
+    def after(self, before: Membership) -> Membership:
+        return stopped((self.member,), before)
+
+    @property
+    def action(self) -> str:
+        return f"stop and disable {self.member}"
+
+
+@dataclass(frozen=True, slots=True)
+class StopAndDisable(OfMembers, HasReason):
+    """All at once. They stay stopped after a reboot. Timers that take backups there stop, too."""
+
+    members: tuple[str, ...]
+    because: str
+
+    traits = Trait.MAY_COST_QUORUM | Trait.NEEDS_NO_MEMBERS
+    signs = False
+
+    def after(self, before: Membership) -> Membership:
+        return stopped(self.members, before)
+
+    @property
+    def action(self) -> str:
+        return f"stop and disable {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class RenameData(KeepsMembership):
+    """`data`: members and their directories, whose names get the ending `suffix`."""
+
+    data: tuple[tuple[str, str], ...]
+    suffix: str
+
+    traits = Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
+    signs = False
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return self.members
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(member for member, _ in self.data))
+
+    def __str__(self) -> str:
+        return f"rename the data directories of {listed(self.members)}: their names get the suffix .{self.suffix}"
+
+
+@dataclass(frozen=True, slots=True)
+class FreeHosts(KeepsMembership):
+    """Removes what etcdpilot has installed on the hosts: `files` by member, and programs that are
+    not used any more."""
+
+    files: tuple[tuple[str, tuple[str, ...]], ...]
+
+    traits = Trait.NEEDS_NO_MEMBERS
+    signs = False
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return self.members
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        return tuple(member for member, _ in self.files)
+
+    def __str__(self) -> str:
+        where = "its host" if len(self.files) == 1 else "their hosts"
+        return (
+            f"remove the service, configuration, certificates and unused etcd binaries of {listed(self.members)} from "
+            f"{where}"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class MoveDataAside(OfMember, KeepsMembership, HasReason):
+    """Renames the data directory, with the time in its new name. Data is never deleted."""
+
+    member: str
+    path: str
+    because: str
+
+    traits = Trait.NONE
+    signs = False
+
+    @property
+    def action(self) -> str:
+        return f"rename the data of {self.member} in {self.path}"
+
+    @property
+    def title(self) -> str:
+        return f"rename the old data of {self.member}"
+
+
+@dataclass(frozen=True, slots=True)
+class MoveData(OfMember, HasReason):
+    """Stops the member and moves its data to another path on its host. A later step starts it."""
+
+    member: str
+    before: str
+    path: str
+    because: str
+
+    traits = Trait.BLOCKED_BY_ALARM | Trait.PAUSES_MEMBER | Trait.MEETS_PEERS_AGAIN
+    signs = False
+
+    def after(self, before: Membership) -> Membership:
+        return stopped((self.member,), before)
+
+    @property
+    def action(self) -> str:
+        return f"stop {self.member} and move its data from {self.before} to {self.path}"
+
+
+@dataclass(frozen=True, slots=True)
+class SaveSnapshot(KeepsMembership, HasReason):
+    """Saves a verified snapshot in the state directory, before a step that cannot be undone."""
+
+    because: str
+
+    traits = Trait.HARMLESS
+    signs = False
+    hosts = ()
+
+    @property
+    def action(self) -> str:
+        return "save a snapshot"
+
+
+Step = (
+    CreateAuthorities
+    | IssueOperatorCertificate
+    | AdvanceCaRotation
+    | InstallBinaries
+    | WriteFiles
+    | EnableServices
+    | StartMembers
+    | RestartMember
+    | MoveIntoService
+    | StopMembers
+    | DisableService
+    | StopAndDisable
+    | RenameData
+    | FreeHosts
+    | MoveDataAside
+    | MoveData
+    | MoveLeader
+    | ProbePeer
+    | AddLearner
+    | StartLearner
+    | PromoteLearner
+    | RemoveMember
+    | UpdateMember
+    | SaveSnapshot
+    | CheckStoredMembership
+    | EnableDowngrade
+    | CancelDowngrade
+    | SaveRaftSnapshots
+    | PrepareData
+    | SwitchToRestoredCluster
+    | ActivateRestoredData
+    | ProveRestored
+    | UpdateConsumer
+    | PauseFailover
+    | ResumeFailover
+    | RenewClients
+    | SpaceStep
+    | StartTimers
+    | StopTimers
+    | UserStep
+)

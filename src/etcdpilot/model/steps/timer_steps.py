@@ -1,0 +1,36 @@
+"""The steps for the timers that take backups on the members' hosts. Part of the closed set of
+`model/steps/steps.py`."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.steps.step_facts import KeepsMembership, OfMembers, Trait
+
+
+@dataclass(frozen=True, slots=True)
+class StartTimers(OfMembers, KeepsMembership):
+    """Enabled at boot too. Their units were written before."""
+
+    members: tuple[str, ...]
+    timer: str
+
+    traits = Trait.HARMLESS | Trait.HOUSEKEEPING
+    signs = False
+
+    def __str__(self) -> str:
+        return f"start {self.timer} on {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class StopTimers(OfMembers, KeepsMembership):
+    """What they have saved stays."""
+
+    members: tuple[str, ...]
+    timer: str
+
+    traits = Trait.NONE
+    signs = False
+
+    def __str__(self) -> str:
+        return f"stop {self.timer} on {listed(self.members)} permanently"

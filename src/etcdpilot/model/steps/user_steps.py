@@ -1,0 +1,139 @@
+"""The steps that change users and roles. Part of the closed set of `model/steps/steps.py`.
+
+They contain no passwords.
+"""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed, quoted
+from etcdpilot.model.spec.users import Grant, Login
+from etcdpilot.model.steps.step_facts import KeepsMembership, Trait
+
+
+@dataclass(frozen=True, slots=True)
+class SaveRole(KeepsMembership):
+    """Create a role, or change what it permits. `ends`: the users that lose something."""
+
+    role: str
+    new: bool
+    grants: tuple[Grant, ...]
+    revokes: tuple[Grant, ...]
+    ends: tuple[str, ...]
+
+    signs = False
+    hosts = ()
+
+    @property
+    def traits(self) -> Trait:
+        return Trait.NEEDS_MAJORITY | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
+
+    def __str__(self) -> str:
+        parts = []
+        if self.grants:
+            parts.append(f"it may {listed(tuple(map(str, self.grants)))}")
+        if self.revokes:
+            whose = f" (this affects {names(self.ends)})" if self.ends else ""
+            parts.append(f"it may no longer {listed(tuple(map(str, self.revokes)))}{whose}")
+        what = f"{'create' if self.new else 'change'} the role {quoted(self.role)}"
+        return f"{what}: {'; '.join(parts)}" if parts else what
+
+
+@dataclass(frozen=True, slots=True)
+class SaveUser(KeepsMembership):
+    """Create a user, or change its roles or its login. `login`: None if it stays."""
+
+    user: str
+    new: bool
+    login: Login | None
+    grants: tuple[str, ...]
+    revokes: tuple[str, ...]
+
+    signs = False
+    hosts = ()
+
+    @property
+    def traits(self) -> Trait:
+        return Trait.NEEDS_MAJORITY | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
+
+    def __str__(self) -> str:
+        parts = []
+        if self.login is not None:
+            parts.append(f"it logs in with a {self.login.value}")
+        if self.grants:
+            parts.append(f"it gets the {roles(self.grants)}")
+        if self.revokes:
+            parts.append(f"it loses the {roles(self.revokes)}")
+        what = f"{'create' if self.new else 'change'} the user {quoted(self.user)}"
+        return f"{what}: {'; '.join(parts)}" if parts else what
+
+
+def names(found: tuple[str, ...]) -> str:
+    return listed(tuple(map(quoted, found)))
+
+
+def roles(found: tuple[str, ...]) -> str:
+    return f"{'role' if len(found) == 1 else 'roles'} {names(found)}"
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveUser(KeepsMembership):
+    """`ends`: programs and certificates that lose their access."""
+
+    user: str
+    ends: tuple[str, ...]
+
+    traits = Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        whose = listed(self.ends) or f"all programs that log in as {quoted(self.user)}"
+        return f"remove the user {quoted(self.user)}, which ends the access of {whose}"
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveRole(KeepsMembership):
+    """`ends`: users that had it."""
+
+    role: str
+    ends: tuple[str, ...]
+
+    traits = Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        what = f"remove the role {quoted(self.role)}"
+        return f"{what}, which was used by {names(self.ends)}" if self.ends else what
+
+
+@dataclass(frozen=True, slots=True)
+class EnableAuthentication(KeepsMembership):
+    """Only if etcdpilot, all users with passwords and all `programs` can still use the cluster.
+    Otherwise it is disabled again."""
+
+    programs: tuple[str, ...]  # titles of consumers
+
+    traits = Trait.NEEDS_MAJORITY | Trait.INTERRUPTS_CLIENTS | Trait.TAKES_ACCESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        what = "enable authentication"
+        return f"{what}, and check the access of {listed(self.programs)}" if self.programs else what
+
+
+@dataclass(frozen=True, slots=True)
+class DisableAuthentication(KeepsMembership):
+    traits = Trait.NEEDS_MAJORITY
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return "disable authentication: every client can read and write all keys"
+
+
+UserStep = (
+    SaveRole | SaveUser | RemoveUser | RemoveRole | EnableAuthentication | DisableAuthentication
+)

@@ -1,0 +1,1 @@
+"""What makes a plan unsafe, and the facts that the checks need."""

@@ -1,0 +1,163 @@
+"""Decides which certificates must be issued: missing, wrong or expiring ones."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from datetime import datetime
+
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
+from etcdpilot.rendering.certificate_files import client_authority, leaf_name, peer_authority
+from etcdpilot.rendering.running import options_in_force
+from etcdpilot.rendering.security import accepts_clients_as_peers
+
+
+def open_peer_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
+    """For a new cluster. An existing one only gets a warning."""
+    if (
+        wanted.tls.issuer.creates_authorities
+        and not wanted.tls.clients_may_be_peers
+        and accepts_clients_as_peers(wanted)
+    ):
+        yield Refusal(
+            "Every client certificate would be accepted on the peer ports of this cluster.",
+            "tls.authorities is single, so the same authority signs clients and members. A program with a client certificate "
+            "could join as a member and change all data.",
+            "Remove `authorities: single` from the cluster file, or give all members one common name with\n"
+            "    tls: {subject: {CN: NAME}}\nTo accept this, write\n    tls: {clients-may-be-peers: true}",
+        )
+
+
+def unaccepted_peer_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Running members that accept only peers with a certain common name would reject a new one.
+
+    This is so if a cluster with a single authority had one member until now.
+    """
+    wanted, membership = inputs.wanted, inputs.observed.membership
+    joining = [member for member in wanted.members if member.name not in membership.voters]
+    if not wanted.issues_certificates:
+        return
+    for name, host in inputs.observed.reachable.items():
+        options = options_in_force(host)
+        accepted = options.get("peer-cert-allowed-cn", "")
+        for member in joining:
+            if accepted and leaf_name(wanted, member) not in accepted.split(","):
+                yield Refusal(
+                    f"{name} would not accept {member.name} as a member.",
+                    f"It accepts only members whose certificates have the common name {accepted}.",
+                    "Give all members this common name: add it to `tls` in the cluster file, and run this again:\n"
+                    f"    subject: {{CN: {accepted}}}",
+                    members=(member.name,),
+                )
+                return
+
+
+def authority_steps(
+    inputs: PlanningInput,
+) -> Iterator[CreateAuthorities | IssueOperatorCertificate]:
+    """Create missing authorities, and the client certificate of etcdpilot."""
+    wanted, recorded = inputs.wanted, inputs.recorded
+    if wanted.encrypted and wanted.tls.issuer.copies_operator and not recorded.has_operator:
+        yield CreateAuthorities(())
+    if not wanted.issues_certificates:
+        return
+    needed = authority_names(wanted)
+    missing = tuple(name for name in needed if recorded.authority(name) is None)
+    how = "make" if wanted.tls.issuer.creates_authorities else "take"
+    if missing:
+        yield CreateAuthorities(missing, how)
+    elif signer_was_renewed(wanted, recorded):
+        yield CreateAuthorities(needed, how)
+    elif open_keys := keys_to_seal(wanted, needed, recorded):
+        yield CreateAuthorities(open_keys, "seal")
+    elif why := operator_due(inputs):
+        yield IssueOperatorCertificate(why)
+
+
+def authority_names(wanted: ClusterSpec) -> tuple[str, ...]:
+    return tuple(dict.fromkeys((peer_authority(wanted), client_authority(wanted))))
+
+
+def keys_to_seal(
+    wanted: ClusterSpec, needed: Iterable[str], recorded: RecordedState
+) -> tuple[str, ...]:
+    """The authorities whose keys must be encrypted, as the cluster file requires."""
+    if not wanted.tls.sealed or recorded.rotation is not None:
+        return ()
+    kept = [recorded.authority(name) for name in needed]
+    return tuple(each.name for each in kept if each is not None and not each.sealed)
+
+
+def signer_was_renewed(wanted: ClusterSpec, recorded: RecordedState) -> bool:
+    """Whether a given authority has a new certificate for the same key."""
+    observed, kept = recorded.given.signer, recorded.authority(client_authority(wanted))
+    if observed is None or observed.facts is None or kept is None or recorded.rotation is not None:
+        return False
+    return (
+        observed.facts.public_key == kept.facts.public_key
+        and observed.facts.fingerprint != kept.facts.fingerprint
+    )
+
+
+def operator_due(inputs: PlanningInput) -> str:
+    """Why the client certificate of etcdpilot must be issued again, as a text; empty if it need
+    not."""
+    recorded = inputs.recorded
+    name = client_authority(inputs.wanted)
+    own, signer = recorded.operator, recorded.authority(name)
+    if signer is None or not inputs.wanted.tls.issuer.issues_here:
+        return ""
+    if not recorded.has_operator:
+        return "it is missing, or does not match its key"
+    if own is None:
+        return ""
+    if own.authority_key_id != signer.facts.subject_key_id:
+        return f"it was not signed by this cluster's {name}"
+    if is_running_out(own, inputs.now):
+        return ends(own, inputs.now)
+    if recorded.operator_trust != bundle_hash((name,), recorded):
+        return "the authorities that etcdpilot trusts are not those of the cluster"
+    return ""
+
+
+def bundle_hash(authorities: tuple[str, ...], recorded: RecordedState) -> str:
+    """SHA-256 of the file with all trusted authorities."""
+    kept = [each.certificate for name in authorities for each in recorded.trusted(name)]
+    return hashlib.sha256("".join(kept).encode()).hexdigest()
+
+
+def due(
+    spec: CertificateSpec, observed: CertificateFacts | None, recorded: RecordedState, now: datetime
+) -> str:
+    """Why a leaf must be issued again, as a text; empty if it need not."""
+    authority = recorded.authority(spec.authority)
+    if observed is None:
+        return "it is missing"
+    if authority is None:
+        return f"the authority {spec.authority} is new"
+    if observed.authority_key_id != authority.facts.subject_key_id:
+        return f"it was not signed by this cluster's {spec.authority}"
+    if missing := sorted(set(spec.hosts) - set(observed.hosts)):
+        return f"it does not name {', '.join(missing)}"
+    if surplus := sorted(set(observed.hosts) - set(spec.hosts)):
+        return f"it still names {', '.join(surplus)}"
+    if observed.common_name != spec.common_name:
+        return f"its common name is {observed.common_name}, not {spec.common_name}"
+    if set(spec.extended_usages) - set(observed.extended_usages):
+        return "it does not allow all needed uses"
+    return ends(observed, now) if is_running_out(observed, now) else ""
+
+
+def is_running_out(observed: CertificateFacts, now: datetime) -> bool:
+    """Certificates are renewed when a third of their lifetime is left."""
+    return observed.not_after - now < (observed.not_after - observed.not_before) / 3
+
+
+def ends(observed: CertificateFacts, now: datetime) -> str:
+    if observed.not_after <= now:
+        return f"it expired on {observed.not_after:%Y-%m-%d %H:%M} UTC"
+    return f"it expires in {observed.days_left(now)} days"

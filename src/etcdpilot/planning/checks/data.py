@@ -1,0 +1,278 @@
+"""Checks data directories. Data is never deleted, and a member only starts with its own."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import plain_name, retired
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.state.membership import MemberState, Quorum
+from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.steps.steps import MoveDataAside
+from etcdpilot.planning.checks.last_runs import last_run_of, releases
+from etcdpilot.planning.checks.learners import upgrade_first
+from etcdpilot.platforms.choosing import platform_of
+
+
+def data_refusals(
+    inputs: PlanningInput, *, formed: bool, only_starting: bool = False
+) -> Iterator[Refusal]:
+    """If the other members are a majority, they can start without one that has lost its data.
+
+    `only_starting`: nothing else will be done, so the others always start. The recorded members may
+    be out of date, and a smaller cluster needs fewer of them.
+    """
+    wanted, observed = inputs.wanted, inputs.observed
+    lost = lost_data(inputs) if formed and not only_starting else {}
+    # Several members without data are replaced one after the other.
+    replacing = any(retired(member.name) in observed.membership.names for member in wanted.members)
+    # Without learners they cannot be replaced, and are removed one after the other.
+    removing = upgrade_first(inputs) is not None and bool(observed.membership.voters - wanted.names)
+    one_by_one = (replacing or removing) and observed.membership.quorum.holds
+    can_wait = comes_up_without(lost, observed) or one_by_one
+    elsewhere = data_elsewhere(wanted, observed) if formed else {}
+    yield from occupied_directory_refusals(wanted, observed) if formed else ()
+    begun = tuple(each.name for each in wanted.members if began_otherwise(inputs, each.name))
+    if begun:
+        yield begins_again(begun, wanted)
+    for member in wanted.members:
+        host = observed.reachable.get(member.name)
+        if host is None:
+            continue
+        if host.data.foreign:
+            yield foreign(wanted, member)
+        elif not formed and host.data.has_member and not ours(wanted, host):
+            yield of_somebody(wanted, member, host)
+        elif member.name in lost and member.name not in elsewhere and not can_wait:
+            refusal = lost_refusal(
+                wanted, member, lost[member.name], observed, going_back=is_downgrade(inputs)
+            )
+            if any(old.name == member.name and old.host != member.host for old in wanted.before):
+                what = f"{member.host} is a new host for {member.name}, and has no data yet."
+                refusal = replace(refusal, what=what)
+            yield refusal
+
+
+def set_aside(wanted: ClusterSpec, name: str, because: str) -> MoveDataAside:
+    return MoveDataAside(name, platform_of(wanted).data_place(wanted.machine(name)), because)
+
+
+def ours(wanted: ClusterSpec, host: HostObservation) -> bool:
+    return isinstance(host.marker, Known) and host.marker.value.cluster == wanted.name
+
+
+def began_otherwise(inputs: PlanningInput, name: str) -> bool:
+    """Whether its data is from an unfinished first start with other peer URLs, or another token.
+    etcd computes all IDs from them."""
+    host = inputs.observed.reachable.get(name)
+    return (
+        not inputs.has_formed
+        and host is not None
+        and ours(inputs.wanted, host)
+        and host.data.has_member
+        and not host.data.blank
+        and host.data.cluster_id not in ("", inputs.recorded.cluster_id)
+    )
+
+
+def begins_again(names: tuple[str, ...], wanted: ClusterSpec) -> Refusal:
+    has = "has" if len(names) == 1 else "have"
+    return Refusal(
+        f"{listed(names)} {has} data from an earlier first start, which had other peer URLs or another token.",
+        "etcd computes the IDs of the cluster and its members from them, so this data does not fit the cluster file.",
+        Remedy(
+            "Write the old ones in the cluster file again. Or begin again without this data:",
+            Command("destroy"),
+            Command("up") if wanted.abilities.is_created_by_up else Command("apply"),
+        ),
+        "I7",
+        members=names,
+    )
+
+
+def foreign(wanted: ClusterSpec, member: MemberSpec) -> Refusal:
+    return Refusal(
+        f"{platform_of(wanted).data_place(member)} of {member.name} contains files that do not belong to etcd.",
+        "A data directory must only contain the data of one member.",
+        f"Set another directory in paths.data of {member.name}. Or, if the files are not needed, "
+        + renamed(wanted, member),
+        "I7",
+        members=(member.name,),
+    )
+
+
+def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) -> Refusal:
+    place = platform_of(wanted).data_place(member)
+    whose = f"Its cluster ID is {host.data.cluster_id}. " if host.data.cluster_id else ""
+    return Refusal(
+        f"The data directory of {member.name} contains the data of another cluster: {place}.",
+        f"{whose}A member that starts with it would serve the keys of that cluster.",
+        Remedy(
+            "If it belongs to this cluster, but its state directory was lost, import your copy of the state "
+            "directory:",
+            Command("state import FILE"),
+            "If the data is not needed, " + renamed(wanted, member),
+        ),
+        "I7",
+        members=(member.name,),
+    )
+
+
+def renamed(wanted: ClusterSpec, member: MemberSpec) -> Remedy:
+    """The end of a sentence, and the command that renames the present data."""
+    command = platform_of(wanted).set_aside_command(member)
+    return Remedy(f"rename the directory on {member.host}:", command)
+
+
+def lost_data(inputs: PlanningInput) -> dict[str, str]:
+    """Members that are down because their data is missing or too old, and what is wrong with it."""
+    wanted, observed = inputs.wanted, inputs.observed
+    found = {}
+    elsewhere = data_elsewhere(wanted, observed)
+    for member in (*wanted.members, *wanted.former):
+        host = observed.reachable.get(member.name)
+        is_down = observed.membership.state_of(member.name) is MemberState.DOWN
+        if host is None or not is_down or member.name in elsewhere:
+            continue
+        if host.data.cluster_id in inputs.recorded.former_ids:
+            found[member.name] = BEFORE
+        elif host.runs:
+            continue
+        elif not host.data.has_member:
+            found[member.name] = "missing"
+        elif host.data.last_index < expected_index(inputs, member.name):
+            found[member.name] = "older than when it was last observed"
+    return found
+
+
+def expected_index(inputs: PlanningInput, name: str) -> int:
+    """The recorded position of its log; 0 if the record belongs to another member with this
+    name."""
+    host, run = inputs.observed.reachable[name], last_run_of(inputs, name)
+    noted = host.marker.value.last_index if isinstance(host.marker, Known) else 0
+    own = dict(inputs.recorded.member_ids).get(name, "")
+    return max(noted, run.last_index if run is not None and own and run.member_id == own else 0)
+
+
+def once_others_run(lost: Collection[str], observed: Observation) -> Quorum:
+    """The quorum after starting all voters that have their data, and whose hosts can be reached."""
+    voters = observed.membership.voters
+    running = [
+        name
+        for name in voters
+        if observed.membership.state_of(name) is MemberState.VOTING
+        or (can_start(name, observed) and name not in lost)
+    ]
+    return Quorum(len(voters), len(running))
+
+
+def can_start(name: str, observed: Observation) -> bool:
+    """Whether its host can be reached. A member that will leave must also have its data."""
+    host = observed.reachable.get(host_name(name, observed))
+    return host is not None and (name in observed.reachable or host.data.has_member)
+
+
+def host_name(name: str, observed: Observation) -> str:
+    """The name under which its host was observed. A member that is replaced on the same host shares
+    it with its replacement."""
+    return name if name in dict(observed.hosts) else plain_name(name)
+
+
+def comes_up_without(lost: Collection[str], observed: Observation) -> bool:
+    """Whether the cluster is down, and would work after starting the members that have their
+    data."""
+    return not observed.membership.quorum.holds and once_others_run(lost, observed).holds
+
+
+def is_downgrade(inputs: PlanningInput) -> bool:
+    """Whether the cluster file has an older minor release than a member."""
+    lines = [version.line for version in releases(inputs).values()]
+    return inputs.wanted.version is not None and any(
+        line > inputs.wanted.version.line for line in lines
+    )
+
+
+def lost_refusal(
+    wanted: ClusterSpec, member: MemberSpec, what: str, observed: Observation, *, going_back: bool
+) -> Refusal:
+    """During a downgrade no member can join, so a lost one cannot be replaced at once."""
+    remedy = Remedy(
+        "Replace the member. It copies the data from the others:",
+        Command("member replace {}", member.name),
+    )
+    if going_back:
+        remedy = Remedy(
+            "Remove the member. The others keep the data. Add it again after the downgrade:",
+            Command("member remove {}", member.name),
+        )
+    recover = Remedy(
+        "Too few members still have their data. Continue with what is left:",
+        Command("recover quorum"),
+    )
+    return Refusal(
+        f"The data of {member.name} in {platform_of(wanted).data_place(member)} is {what}.",
+        "If it started without its data, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
+        remedy if observed.membership.quorum.holds else recover,
+        "I7",
+        members=(member.name,),
+    )
+
+
+def lost_warnings(inputs: PlanningInput) -> Iterator[Advice]:
+    """About members that stay stopped while the others start."""
+    lost = lost_data(inputs)
+    staying = {name: what for name, what in lost.items() if name in inputs.wanted.names}
+    if inputs.observed.membership.quorum.holds:
+        return
+    enough = comes_up_without(lost, inputs.observed)
+    for name, what in staying.items():
+        remedy = Remedy("Replace it:", Command("member replace {}", name))
+        if not enough:
+            remedy = Remedy("If the cluster does not start without it:", Command("recover quorum"))
+        yield f"The data of {name} is {what}, so it is not started. " + remedy
+
+
+# Data that is in another directory than the cluster file says is moved before the member starts.
+#
+# Otherwise the member would start without its data (I7).
+
+
+def moved_data(wanted: ClusterSpec, observed: Observation) -> dict[str, str]:
+    """Voters whose data is in another place than the cluster file says, and that place."""
+    platform, hosts = platform_of(wanted), observed.reachable
+    found = {}
+    for member in wanted.members:
+        if member.name in hosts and member.name in observed.membership.voters:
+            place = platform.present_data_place(member, hosts[member.name])
+            if place not in ("", platform.data_place(member)):
+                found[member.name] = place
+    return found
+
+
+def data_elsewhere(wanted: ClusterSpec, observed: Observation) -> dict[str, str]:
+    """Those of them whose new place is free."""
+    moved = moved_data(wanted, observed).items()
+    return {name: place for name, place in moved if not observed.reachable[name].data.has_member}
+
+
+def occupied_directory_refusals(wanted: ClusterSpec, observed: Observation) -> Iterator[Refusal]:
+    """The new directory of a member already contains other data."""
+    for name, place in moved_data(wanted, observed).items():
+        member, host = wanted.member(name), observed.reachable[name]
+        wanted_place = platform_of(wanted).data_place(member)
+        if host.runs and host.data.has_member:
+            yield Refusal(
+                f"{wanted_place} of {member.name} already contains the data of a member.",
+                f"{member.name} has its data in {place} now. It would be moved to {wanted_place}, because the "
+                "cluster file names this directory.",
+                f"Set another directory in paths.data. Or, if you do not need the data in {wanted_place}, "
+                + renamed(wanted, member),
+                "I7",
+                members=(member.name,),
+            )

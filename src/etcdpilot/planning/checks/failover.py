@@ -1,0 +1,44 @@
+"""Keeps the primary of Patroni while members of etcd stop.
+
+Patroni stops its primary if it cannot renew its lock in etcd. The restart of one member can be
+enough for that: if the answer gets lost, or if Patroni has to log in again. While its automatic
+failover is paused, the primary stays. After an interruption, the next plan resumes the failover.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import (
+    Step,
+)
+
+INTERRUPTING = Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM | Trait.INTERRUPTS_CLIENTS
+
+
+def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[Step, ...]:
+    """The steps, with a pause before them if one of them stops a member, and the resumption at the
+    end.
+
+    Patroni keeps the pause in etcd. So it cannot pause while an alarm blocks writes, and the pause
+    ends with the cluster, or when a backup replaces its data.
+    """
+    steps = tuple(step for step in steps if Trait.SWITCHES_FAILOVER not in step.traits)
+    programs = {consumer.name: consumer for consumer in inputs.wanted.consumers}
+    pausing = tuple(name for name, consumer in programs.items() if consumer.pauses)
+    paused = tuple(name for name in programs if name in inputs.recorded.paused)
+    before = after = inputs.observed.membership
+    for step in steps:
+        after = step.after(after)
+    if any(Trait.ENDS_CLUSTER in step.traits for step in steps):
+        return steps
+    can_write = before.quorum.holds and not inputs.observed.etcd.alarms
+    if pausing and can_write and any(step.traits & INTERRUPTING for step in steps):
+        steps = (PauseFailover(pausing), *steps)
+        paused = tuple(dict.fromkeys((*pausing, *paused)))
+    if paused and after.quorum.holds:
+        steps = (*steps, ResumeFailover(paused))
+    return steps

@@ -1,0 +1,128 @@
+"""The only place where a plan is made, with the checks that every plan passes.
+
+A planner decides on the steps, and refuses what only it can know. A check that depends only on the
+steps and on the state of the cluster belongs in `CHECKS`, so that no planner can forget it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Literal
+
+from etcdpilot.model.advice import Advice
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.spec.upgrade_first import workable
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.adopted import static_pod_refusals
+from etcdpilot.planning.checks.failover import with_failover_paused
+from etcdpilot.planning.checks.learners import learner_support_refusals, upgrade_first
+from etcdpilot.planning.checks.lifetimes import expiry_refusals, late_clock_refusals
+from etcdpilot.planning.checks.ownership import (
+    foreign_cluster_refusals,
+    ownership_refusals,
+    unreachable_host_refusals,
+)
+from etcdpilot.planning.checks.proof import (
+    alarm_refusals,
+    full_disk_refusals,
+    login_refusals,
+    planned_steps,
+    quorum_refusals,
+    stopped_majority_refusals,
+)
+from etcdpilot.planning.checks.v2_api import v2_warnings
+
+Steps = tuple[Step, ...]
+CheckName = Literal[
+    "ownership",
+    "login",
+    "hosts",
+    "cluster ID",
+    "learners",
+    "static pods",
+    "stopped majority",
+    "alarms",
+    "expiry",
+    "clocks",
+    "disk space",
+    "quorum",
+]
+# The checks that a planner leaves out, each with the reason why its plan is safe without it.
+OptOuts = Mapping[CheckName, str]
+EVERY_PLAN = None
+
+
+@dataclass(frozen=True, slots=True)
+class GeneralCheck:
+    """It runs if a step has one of the `traits`."""
+
+    name: CheckName
+    traits: Trait | None
+    refusals: Callable[[PlanningInput, Steps], Iterable[Refusal]]
+
+
+# If one of these refuses, the observation is of another cluster, or is incomplete. The steps and
+# all other refusals would be guesses, so the plan has none.
+PREMISES = (
+    GeneralCheck("ownership", EVERY_PLAN, lambda inputs, _: ownership_refusals(inputs)),
+    GeneralCheck("login", EVERY_PLAN, login_refusals),
+    GeneralCheck("hosts", EVERY_PLAN, unreachable_host_refusals),
+)
+CHECKS = (
+    GeneralCheck(
+        "cluster ID", Trait.NEEDS_MAJORITY | Trait.ONLY_REQUESTS, foreign_cluster_refusals
+    ),
+    GeneralCheck("learners", Trait.NEEDS_MAJORITY, learner_support_refusals),
+    GeneralCheck("static pods", Trait.INSTALLS | Trait.RESTARTS, static_pod_refusals),
+    GeneralCheck("stopped majority", Trait.MAY_COST_QUORUM, stopped_majority_refusals),
+    GeneralCheck("alarms", Trait.BLOCKED_BY_ALARM, alarm_refusals),
+    GeneralCheck("expiry", Trait.MEETS_PEERS_AGAIN, expiry_refusals),
+    GeneralCheck("clocks", Trait.INSTALLS, late_clock_refusals),
+    GeneralCheck("disk space", Trait.RESTARTS, full_disk_refusals),
+    GeneralCheck("quorum", EVERY_PLAN, quorum_refusals),
+)
+
+NO_HOST_CHANGES: OptOuts = {
+    "ownership": "No host changes, and the cluster ID shows that the right members are asked."
+}
+NOTHING_TO_DO: OptOuts = {"ownership": "Nothing changes. `apply` and `doctor` report such hosts."}
+
+
+def plan_of(
+    inputs: PlanningInput,
+    steps: Iterable[Step] = (),
+    refusals: Iterable[Refusal] = (),
+    warnings: Iterable[Advice] = (),
+    *,
+    without: OptOuts | None = None,
+) -> Plan:
+    """The planner's own `refusals` come first. They and the `warnings` are read only if the
+    premises hold."""
+    name, start, steps = inputs.wanted.name, inputs.observed.membership, tuple(steps)
+    first = upgrade_first(inputs)
+
+    def with_workable_advice(found: Iterable[Refusal]) -> tuple[Refusal, ...]:
+        return tuple(replace(each, remedy=workable(each.remedy, first)) for each in found)
+
+    for premise in selected(PREMISES, steps, without or {}):
+        if failed := with_workable_advice(premise.refusals(inputs, steps)):
+            return Plan(name, start, (), failed)
+    found = list(refusals)
+    for check in selected(CHECKS, steps, without or {}):
+        found += check.refusals(inputs, steps)
+    if steps or not found:
+        steps = with_failover_paused(inputs, steps)
+    warnings = tuple(workable(each, first) for each in (*warnings, *v2_warnings(inputs, steps)))
+    planned = tuple(planned_steps(steps, start))
+    return Plan(name, start, planned, with_workable_advice(found), warnings)
+
+
+def selected(
+    checks: Iterable[GeneralCheck], steps: Steps, without: OptOuts
+) -> Iterator[GeneralCheck]:
+    for check in checks:
+        applies = check.traits is None or any(check.traits & step.traits for step in steps)
+        if applies and not without.get(check.name):
+            yield check

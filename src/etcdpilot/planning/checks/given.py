@@ -1,0 +1,273 @@
+"""Refuses given certificates with which the cluster would not work."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+
+from etcdpilot.libs.pem import mentions_key
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import InstalledFile, ProvidedFile
+from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles, GivenPair
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.rendering.certificate_files import client_authority
+
+UNTOUCHED = "Nothing was changed."
+
+
+def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    wanted, recorded = inputs.wanted, inputs.recorded
+    given = wanted.tls.issuer.provided_files
+    yield from signer_refusals(wanted, recorded)
+    if given is None or not wanted.encrypted:
+        return
+    if given.imported and not recorded.given.hashes:
+        yield nothing_imported()
+        return
+    for finding in recorded.given.authorities:
+        if finding.stops:
+            yield Refusal(
+                f"The authority in {finding.where} {finding.what}.",
+                finding.why,
+                remedy_for_authority(given),
+            )
+    for pair in recorded.given.pairs:
+        stopping = [finding for finding in pair.findings if finding.stops]
+        if stopping:
+            yield refusal(pair, stopping, given)
+    if recorded.given.breaks:
+        yield crossing(
+            recorded.given.breaks, answers=isinstance(inputs.observed.etcd.members, Known)
+        )
+    yield from clock_refusals(inputs)
+
+
+def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Certificates that somebody else should have put on a host, and that are missing or
+    expired."""
+    own, observed = inputs.recorded.operator, inputs.observed
+    if (
+        inputs.wanted.tls.issuer.borrows_operator
+        and own is not None
+        and own.not_after <= inputs.now
+        and not isinstance(observed.etcd.members, Known)
+        and any(host.runs for host in observed.reachable.values())
+    ):
+        yield Refusal(
+            f"The certificates of {inputs.wanted.name} expired on {own.not_after:%Y-%m-%d %H:%M} UTC.",
+            "The members run, but etcdpilot cannot ask them for their state, so a change could stop a healthy cluster. "
+            f"{UNTOUCHED}",
+            "Install new certificates on the hosts, and run this again. etcd reads them without a restart.",
+        )
+    for member in inputs.wanted.members:
+        host = inputs.observed.reachable.get(member.name)
+        if host is None:
+            continue
+        missing = tuple(
+            file.path
+            for file in inputs.files[member.name]
+            if isinstance(file.content, InstalledFile) and host.file(file.path) is None
+        )
+        if missing:
+            yield Refusal(
+                f"{listed(missing)} {'is' if len(missing) == 1 else 'are'} missing on the host of {member.name}.",
+                "etcdpilot does not issue the certificates of this cluster, and this member cannot start without them. "
+                f"{UNTOUCHED}",
+                "Install these files, or correct their paths in tls-files of the member, and run this again.",
+                members=(member.name,),
+            )
+
+
+def signer_refusals(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Refusal]:
+    """A signer that was already copied to the state directory does not need its files any more."""
+    observed = recorded.given.signer
+    if observed is None or recorded.authority(client_authority(wanted)) is not None:
+        return
+    stopping = [finding for finding in observed.findings if finding.stops]
+    if stopping:
+        first, *others = stopping
+        why = [first.why, *(f"It also {finding.what}." for finding in others), UNTOUCHED]
+        remedy = "Set tls.signer to the certificate and key of an authority, and run this again."
+        yield Refusal(
+            f"The signer {first.where} {first.what}.", " ".join(filter(None, why)), remedy
+        )
+
+
+def signer_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Advice]:
+    observed, kept = recorded.given.signer, recorded.authority(client_authority(wanted))
+    if observed is None:
+        return
+    for finding in observed.findings:
+        if not finding.stops:
+            yield f"The signer {finding.where} {finding.what}. {finding.why}"
+    if observed.facts is None or kept is None or recorded.rotation is not None:
+        return
+    if observed.facts.public_key != kept.facts.public_key:
+        yield (
+            "tls.signer names another authority than the one that signs for this cluster. The old one is used "
+            "until you replace it with: " + Command("pki rotate-ca")
+        )
+
+
+def no_other_signer(wanted: ClusterSpec, recorded: RecordedState) -> Refusal | None:
+    """A rotation needs another signer in the cluster file, which must be able to sign."""
+    observed, kept = recorded.given.signer, recorded.authority(client_authority(wanted))
+    if observed is None or recorded.rotation is not None:
+        return None
+    for finding in observed.findings:
+        if finding.stops:
+            remedy = (
+                "Set tls.signer to the certificate and key of an authority, and run this again."
+            )
+            return Refusal(
+                f"The signer {finding.where} {finding.what}.",
+                f"{finding.why} {UNTOUCHED}".strip(),
+                remedy,
+            )
+    if (
+        observed.facts is not None
+        and kept is not None
+        and observed.facts.public_key == kept.facts.public_key
+    ):
+        return Refusal(
+            "tls.signer names the authority that is already in use.",
+            "A rotation replaces it with another one.",
+            "Set tls.signer to the new authority, and run this again.",
+        )
+    return None
+
+
+def given_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Advice]:
+    """About problems that do not stop anything now."""
+    yield from signer_warnings(wanted, recorded)
+    for finding in recorded.given.authorities:
+        if not finding.stops and finding.severity is not Severity.INFO:
+            yield f"The authority in {finding.where} {finding.what}. {finding.why}"
+    for pair in recorded.given.pairs:
+        for finding in pair.findings:
+            if not finding.stops and finding.severity is not Severity.INFO:
+                text = f"{subject(pair, finding)} {finding.what}. {finding.why}".strip()
+                yield f"{text[0].upper()}{text[1:]}"
+
+
+def leaked_key_warnings(inputs: PlanningInput) -> Iterator[str]:
+    """Earlier releases copied a file with a certificate and its key as it was."""
+    for name, host in inputs.observed.reachable.items():
+        leaked = tuple(
+            file.path
+            for file in inputs.files.get(name, ())
+            if isinstance(file.content, ProvidedFile)
+            and not file.content.is_key
+            and (there := host.file(file.path))
+            and mentions_key(there.text.encode(errors="replace"))
+        )
+        if leaked:
+            yield (
+                f"Other users of the host of {name} may have read a private key in {listed(leaked)}. `apply` removes it "
+                "from there. Replace that key and its certificate."
+            )
+
+
+def nothing_imported() -> Refusal:
+    return Refusal(
+        "There are no certificates yet.",
+        "The cluster file contains `certificates: requested`, but no certificates were imported.",
+        Remedy(
+            "Have the requests signed, then import the certificates:",
+            Command("pki request"),
+            Command("pki import --ca CA.crt FILES…"),
+        ),
+    )
+
+
+def refusal(pair: GivenPair, stopping: list[Finding], given: GivenFiles) -> Refusal:
+    """One for each certificate, with all its problems."""
+    first, *others = stopping
+    why = [
+        first.why,
+        *(f"Also, {subject(pair, each)} {each.what}." for each in others),
+        UNTOUCHED,
+    ]
+    pair_name = subject(pair, first)
+    return Refusal(
+        f"{pair_name[0].upper()}{pair_name[1:]} {first.what}.",
+        " ".join(filter(None, why)),
+        remedy(pair, given),
+        members=(pair.owner,),
+    )
+
+
+def crossing(breaks: tuple[Finding, ...], *, answers: bool) -> Refusal:
+    """If all authorities change at once, members cannot restart one by one, only all together."""
+    reasons = "; ".join(f"{each.where} {each.what}" for each in breaks)
+    if not answers:
+        return Refusal(
+            "No member answers, and these certificates are signed by another authority than the one that the members trust.",
+            f"etcd reads authorities only when it starts. {reasons[0].upper()}{reasons[1:]}. {UNTOUCHED}",
+            Remedy(
+                "Stop all members and start them with the new files. Their data is kept:",
+                Command("down"),
+                Command("apply"),
+            ),
+            "I13",
+        )
+    return Refusal(
+        "Members would stop trusting each other while these certificates are installed.",
+        f"{breaks[0].why} {reasons[0].upper()}{reasons[1:]}. {UNTOUCHED}",
+        f"Replace an authority in three steps, each followed by {mention('apply')}: first install a file with "
+        "the old and\nthe new authority; then the new certificates; then the new authority alone.",
+        "I13",
+    )
+
+
+def subject(pair: GivenPair, finding: Finding) -> str:
+    """Such as `the peer certificate of etcd-0, pki/etcd-0.crt,`, or its key."""
+    whose = f"{pair.purpose.value} certificate of {pair.owner}"
+    if pair.owner == OPERATOR_PAIR:
+        whose = "client certificate of etcdpilot"
+    return (
+        f"the {whose}, {pair.path},"
+        if finding.where == pair.path
+        else f"the key of the {whose}, {finding.where},"
+    )
+
+
+def remedy(pair: GivenPair, given: GivenFiles) -> Advice:
+    for_hosts = f" for {', '.join(pair.hosts)}" if pair.hosts else ""
+    if given.imported:
+        return Remedy(
+            f"Have its request signed{for_hosts}, then import it:",
+            Command("pki request {}", pair.owner),
+            Command("pki import FILE"),
+        )
+    return f"Have it issued again{for_hosts}, with its key beside it, and run this again."
+
+
+def remedy_for_authority(given: GivenFiles) -> Advice:
+    if given.imported:
+        return Remedy("Import the authority that signed:", Command("pki import --ca CA.crt"))
+    return "Write the path of the authority that signed them into client-ca or peer-ca below tls.given, and run this again."
+
+
+def clock_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """A host refuses every handshake if a certificate is not valid by its clock."""
+    for pair in inputs.recorded.given.pairs:
+        host = inputs.observed.reachable.get(pair.owner)
+        if host is None or pair.facts is None or not host.machine.clock:
+            continue
+        clock = datetime.fromtimestamp(host.machine.clock, UTC)
+        if not pair.facts.not_before <= clock < pair.facts.not_after and not any(
+            each.stops for each in pair.findings
+        ):
+            yield Refusal(
+                f"By the clock of {pair.owner}'s host it is {clock:%Y-%m-%d %H:%M} UTC, and its certificate is valid "
+                f"from {pair.facts.not_before:%Y-%m-%d %H:%M} to {pair.facts.not_after:%Y-%m-%d %H:%M}.",
+                f"It would refuse every handshake. {UNTOUCHED}",
+                f"Set the clock of {inputs.wanted.member(pair.owner).host} right, and run this again.",
+                members=(pair.owner,),
+            )

@@ -1,0 +1,132 @@
+"""Finds out which release each member runs, or last ran.
+
+A stopped member starts with its last release. Only then it gets another one, after the necessary
+checks, because a new release may reject or damage the data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.etcd_options import available, option, translated
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.planning.checks.adopted import is_as_found
+from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.member_files import wanted_files
+
+
+def last_run_of(inputs: PlanningInput, name: str) -> LastRun | None:
+    """From the record on its host, the state directory, or the installed programs. None if
+    unknown."""
+    host = inputs.observed.reachable.get(name)
+    if (
+        host is not None
+        and isinstance(host.marker, Known)
+        and host.marker.value.last_run is not None
+    ):
+        return host.marker.value.last_run
+    run = dict(inputs.recorded.last_runs).get(name)
+    if run is not None or host is None or not isinstance(host.binary, Known):
+        return run
+    return LastRun(host.binary.value, programs=programs_now(inputs.wanted, host))
+
+
+def programs_now(wanted: ClusterSpec, host: HostObservation) -> str:
+    """The binaries that its files select; empty if they select none."""
+    selected = (platform_of(wanted).binaries_in(file.text) for file in host.files)
+    return next(filter(None, selected), "")
+
+
+def running_releases(observed: Observation) -> dict[str, Version]:
+    """The releases of running members, also of those that still answer at an earlier address."""
+    return {
+        plain_name(name) if role_of(name) is MemberRole.EARLIER else name: Version.parse(
+            status.value.version
+        )
+        for name, status in observed.etcd.statuses
+        if isinstance(status, Known) and status.value.version
+    }
+
+
+def releases(inputs: PlanningInput) -> dict[str, Version]:
+    """The known releases of all members, from their status or from records."""
+    found = running_releases(inputs.observed)
+    for name, state in inputs.observed.membership.states:
+        if name not in found and name in inputs.wanted.names and state is MemberState.DOWN:
+            run = last_run_of(inputs, name)
+            if run is not None:
+                found[name] = run.release
+    return found
+
+
+def behind(inputs: PlanningInput) -> dict[str, LastRun]:
+    """Stopped members whose last release differs from the cluster file."""
+    wanted = inputs.wanted
+    found = {}
+    for member in wanted.members:
+        if (
+            member.name not in inputs.observed.reachable
+            or inputs.observed.membership.state_of(member.name) is not MemberState.DOWN
+            or is_as_found(wanted, inputs.observed.reachable[member.name])
+        ):
+            continue
+        run = last_run_of(inputs, member.name)
+        if run is not None and wanted.version is not None and run.release != wanted.version:
+            found[member.name] = run
+    return found
+
+
+def as_it_was(wanted: ClusterSpec, name: str, run: LastRun) -> ClusterSpec:
+    """The cluster file for the last release of this member, with its programs and without options
+    that the release does not have."""
+    member = platform_of(wanted).as_last_run(wanted.member(name), run)
+    before = replace(member, options=options_for(member, run.release))
+    members = tuple(before if each.name == name else each for each in wanted.members)
+    return replace(wanted, version=run.release, members=members)
+
+
+def files_as_they_were(name: str, run: LastRun, inputs: PlanningInput) -> tuple[FileSpec, ...]:
+    """The files of a member for its last release."""
+    before = as_it_was(inputs.wanted, name, run)
+    return wanted_files(before, before.member(name), inputs.recorded)
+
+
+def options_for(member: MemberSpec, release: Version) -> tuple[tuple[str, str], ...]:
+    worded = translated(dict(member.options), release)
+    return tuple(
+        (name, value)
+        for name, value in worded.items()
+        if option(name) is None or available(name, release)
+    )
+
+
+def missing_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """The directory with the last release of a local member may have been deleted."""
+    if not inputs.wanted.abilities.runs_binaries_in_place:
+        return
+    for name, run in behind(inputs).items():
+        host = inputs.observed.reachable[name]
+        if not host.runs and host.binary != Known(run.release):
+            yield Refusal(
+                f"{name} last ran etcd {run.release}, which is not in {run.programs or 'its directory'} any more.",
+                f"It must start once more with that release before it is upgraded to {inputs.wanted.version}.",
+                Remedy(
+                    f"Go back to etcd {run.release}:",
+                    Command("upgrade {}", run.release),
+                    "Then upgrade:",
+                    Command("upgrade {}", inputs.wanted.version),
+                ),
+                "I19",
+                members=(name,),
+            )
+            return

@@ -1,0 +1,107 @@
+"""Refuses to add a member unless every member is known to support learners."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.learners import ADDS_A_VOTER, FIRST_WITH_LEARNERS, without_learners
+from etcdpilot.model.etcd.versions import PATTERN, Version
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import plain_name, retired
+from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.upgrade_first import UPGRADE_FIRST, UpgradeFirst
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.last_runs import last_run_of
+from etcdpilot.planning.checks.proof import planned_steps
+
+
+def learner_support_refusals(inputs: PlanningInput, due: Sequence[Step]) -> Iterator[Refusal]:
+    """Every member applies the change of the member list, so all that stay until then count, not
+    only the one that receives the request. Members restart with a new release only afterwards."""
+    steps = tuple(planned_steps(due, inputs.observed.membership))
+    adding = [each for each in steps if isinstance(each.step, AddLearner)]
+    if not adding:
+        return
+    joining = tuple(each.step.member for each in steps if isinstance(each.step, AddLearner))
+    staying = sorted(adding[0].relies_on.voters)
+    releases = {name: release_of(name, inputs) for name in staying}
+    known = {name: release for name, release in releases.items() if release is not None}
+    if old := {name: each for name, each in known.items() if each.line < FIRST_WITH_LEARNERS}:
+        yield too_old(joining, old, inputs, steps)
+        return
+    unknown = tuple(name for name in staying if name not in known)
+    # Members work only with those of the next minor release. So beside a member of 3.5, one that
+    # does not answer has at least 3.4.
+    is_implied = any(release.line > FIRST_WITH_LEARNERS for release in known.values())
+    states = inputs.observed.membership
+    if is_implied:
+        unknown = tuple(name for name in unknown if states.state_of(name) is not MemberState.DOWN)
+    if unknown and adding[0].relies_on.quorum.holds:  # without a quorum, that is the reason
+        yield Refusal(
+            f"Cannot add {listed(joining)}: the etcd release of {listed(unknown)} is unknown.",
+            ADDS_A_VOTER,
+            Remedy(
+                "All members must answer, and run etcd 3.4 or newer. To see which do not:",
+                Command("status"),
+            ),
+            "I5",
+        )
+
+
+def release_of(name: str, inputs: PlanningInput) -> Version | None:
+    """What the member reports, or what it ran last if it does not answer. None if unknown."""
+    entry = inputs.entries.get(name)
+    for _, status in inputs.observed.etcd.statuses:
+        if isinstance(status, Known) and entry is not None and status.value.member_id == entry.id:
+            text = status.value.version
+            return Version.parse(text) if PATTERN.fullmatch(text) else None
+    run = last_run_of(inputs, name) if name in inputs.wanted.names else None
+    return run.release if run else None
+
+
+def too_old(
+    joining: tuple[str, ...],
+    old: dict[str, Version],
+    inputs: PlanningInput,
+    steps: Sequence[PlannedStep],
+) -> Refusal:
+    oldest = min(old.values())
+    names = tuple(plain_name(name) for name in old if old[name] == oldest)
+    removed = {each.step.member for each in steps if isinstance(each.step, RemoveMember)}
+    replaced = tuple(name for name in joining if {name, retired(name)} & removed)
+    new = tuple(name for name in joining if name not in replaced)
+    advice = UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs))
+    remedy = Remedy("Follow these steps:", advice.steps(joining, replaced), UPGRADE_FIRST)
+    if new and inputs.wanted.has_hosts:
+        them = "it" if len(new) == 1 else "them"
+        remedy = f"If the cluster file lists {listed(new)}, take {them} out. " + remedy
+    return Refusal(
+        f"Cannot add {listed(joining)}: {listed(names)} {'runs' if len(names) == 1 else 'run'} etcd {oldest}.",
+        ADDS_A_VOTER,
+        remedy,
+        "I5",
+    )
+
+
+def gone_for_good(inputs: PlanningInput) -> tuple[str, ...]:
+    """Voters that are down, and that etcdpilot cannot start."""
+    hosts = inputs.observed.reachable
+    return tuple(
+        name
+        for name, state in inputs.observed.membership.states
+        if state is MemberState.DOWN
+        and name in inputs.wanted.names
+        and not (name in hosts and hosts[name].data.has_member)
+    )
+
+
+def upgrade_first(inputs: PlanningInput) -> UpgradeFirst | None:
+    """None if the cluster has learners, as far as is known."""
+    statuses = inputs.observed.etcd.statuses
+    running = [status.value.version for _, status in statuses if isinstance(status, Known)]
+    oldest = without_learners(running or [str(inputs.wanted.version)])
+    return UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs)) if oldest else None

@@ -1,0 +1,231 @@
+"""Renews certificates before members restart, and refuses restarts with expiring certificates.
+
+etcd reads its own certificates for every handshake, so a renewal needs no restart. When a
+certificate expires, open connections continue, but new ones fail. So the cluster looks healthy
+until a member restarts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime, timedelta
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.certificates import SERVER_AUTH, CertificateFacts
+from etcdpilot.model.spec.files import Files, FileSpec, LeafCertificate, LeafKey
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
+from etcdpilot.planning.checks.files import with_files, without
+from etcdpilot.rendering.running import options_in_force
+
+ABOUT_TO_EXPIRE = "their certificates are about to expire"
+SOON = timedelta(days=1)
+
+
+def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]:
+    """Separate renewals, which need no restart, from the other changes."""
+    observed = inputs.observed
+    renewed, rest = {}, {}
+    for name, files in changes.items():
+        hot = renewals(files, name, inputs) if is_voting(name, observed) else ()
+        renewed[name] = hot
+        rest[name] = without(files, hot)
+    return with_files(renewed), with_files(rest)
+
+
+def renewals(files: tuple[FileSpec, ...], name: str, inputs: PlanningInput) -> tuple[FileSpec, ...]:
+    """Certificates that can replace the present ones at once. One for another address is written
+    when its member restarts."""
+    host = inputs.observed.reachable[name]
+    same = {file.path for file in files if can_replace(file, host, inputs.now)}
+    return tuple(
+        file
+        for file in files
+        if file.path in same
+        or (isinstance(file.content, LeafKey) and file.content.certificate_path in same)
+    )
+
+
+def can_replace(file: FileSpec, host: HostObservation, now: datetime) -> bool:
+    """Whether it has the same names as the present certificate. One that is about to expire may
+    also get additional names."""
+    there = host.certificate(file.path)
+    if there is None or not isinstance(file.content, LeafCertificate):
+        return False
+    spec = file.content.spec
+    if spec.common_name != there.common_name:
+        return False
+    if is_running_out(there, now):
+        return set(there.hosts) <= set(spec.hosts)
+    return set(there.hosts) == set(spec.hosts)
+
+
+def is_voting(name: str, observed: Observation) -> bool:
+    return name in observed.reachable and observed.membership.state_of(name) is MemberState.VOTING
+
+
+def rotation_warnings(recorded: RecordedState) -> Iterator[Advice]:
+    """`apply` does not continue a rotation, so the user is reminded."""
+    if recorded.rotation is not None:
+        yield recorded.rotation.reminder
+
+
+def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Running members would not trust a new authority, so they would lose each other one by one.
+
+    This happens if its key was lost, or if `tls.authorities` was changed.
+    """
+    wanted = inputs.wanted
+    if not wanted.issues_certificates:
+        return
+    missing = [name for name in authority_names(wanted) if inputs.recorded.authority(name) is None]
+    trusting = [
+        name
+        for name, host in inputs.observed.reachable.items()
+        if "trusted-ca-file" in options_in_force(host)
+    ]
+    if missing and trusting:
+        yield Refusal(
+            f"{listed(tuple(missing))} would be a new authority, which {listed(tuple(trusting))} would not trust.",
+            "The members use other authorities, whose keys are not in the state directory.",
+            Remedy(
+                "If tls.authorities was changed in the cluster file, undo that. If the keys are on another machine:",
+                Command("state import FILE"),
+                "If they are lost:",
+                Command("pki rescue --new-ca"),
+            ),
+            "I13",
+        )
+
+
+def expiry_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
+    """A member that restarts needs new connections to its peers, so all certificates must be valid.
+
+    Certificates of members that leave are not renewed.
+    """
+    steps = tuple(steps)
+    leaving = {step.member for step in steps if isinstance(step, RemoveMember)}
+    written: set[tuple[str, str]] = set()
+    gone: set[str] = set()
+    for step in steps:
+        if isinstance(step, WriteFiles):
+            written |= {(member, file.path) for member, files in step.files for file in files}
+        if Trait.MEETS_PEERS_AGAIN in step.traits:
+            missed = leaving if isinstance(step, RemoveMember) else gone
+            ending = [
+                each
+                for each in ending_certificates(inputs.observed, inputs.now)
+                if each[:2] not in written and each[0] not in missed
+            ]
+            if ending:
+                yield about_to_end(step, *ending[0], inputs)
+                return
+        if isinstance(step, RemoveMember):
+            gone.add(step.member)
+
+
+def ending_certificates(
+    observed: Observation, now: datetime
+) -> Iterator[tuple[str, str, CertificateFacts]]:
+    """Certificates of voters that have expired or are about to, with their member and path."""
+    for name, host in observed.reachable.items():
+        if not is_voting(name, observed):
+            continue
+        for path, facts in host.certificates:
+            shown = not facts.extended_usages or SERVER_AUTH in facts.extended_usages
+            if shown and facts.not_after - now < SOON and is_running_out(facts, now):
+                yield name, path, facts
+
+
+def about_to_end(
+    step: Step, member: str, path: str, facts: CertificateFacts, inputs: PlanningInput
+) -> Refusal:
+    remedy = Remedy("Renew them first. This does not restart members:", Command("pki renew"))
+    if not inputs.wanted.tls.issuer.issues_here:
+        remedy = Remedy("Replace them first. This does not restart members:", Command("apply"))
+    return Refusal(
+        f"Cannot {step.title}: certificates have expired or are about to expire.",
+        f"{path} of {member}: {ends(facts, inputs.now)}. Connected members stay connected, but a member that restarts or joins "
+        "could not connect to them.",
+        Remedy(remedy, "If the cluster file has other changes, undo them until this is done."),
+        "I12",
+        tuple(step.hosts),
+    )
+
+
+# Clocks of hosts that are too far behind, and authorities that are about to expire.
+
+
+# A certificate is valid from five minutes before it is issued (`pki.authority`). A clock may be so
+# much behind.
+TOLERANCE = timedelta(minutes=5)
+EARLY = 365  # days
+
+
+def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
+    """Hosts that would get a certificate which is not valid yet by their clock."""
+    getting = {
+        name
+        for step in steps
+        if isinstance(step, WriteFiles)
+        for name, files in step.files
+        if any(isinstance(file.content, LeafCertificate) for file in files)
+    }
+    for name, clock in clocks(inputs.observed):
+        if name in getting and clock < inputs.now - TOLERANCE:
+            yield Refusal(
+                f"The clock of {name}'s host is {in_words(inputs.now - clock)} behind this machine's.",
+                f"It shows {clock:%Y-%m-%d %H:%M} UTC. A certificate that is issued now would not be valid there yet, so every "
+                "connection would be rejected. Nothing was changed.",
+                f"Correct the wrong clock (timedatectl on {inputs.wanted.machine(name).host}), and run this again.",
+                members=(name,),
+            )
+
+
+def late_clock_warnings(observed: Observation) -> Iterator[str]:
+    """Hosts whose own certificates are not valid by their clock."""
+    for name, clock in clocks(observed):
+        host = observed.reachable[name]
+        for path in invalid_at(host, clock):
+            yield (
+                f"The clock of {name}'s host shows {clock:%Y-%m-%d %H:%M} UTC. At this time its certificate {path} "
+                "is not valid."
+            )
+
+
+def authority_warnings(recorded: RecordedState, now: datetime) -> Iterator[Advice]:
+    """A year before an authority expires, because a rotation takes time, also for clients."""
+    for kept in recorded.authorities:
+        days = kept.facts.days_left(now)
+        if 0 <= days < EARLY:
+            yield (
+                f"The authority {kept.name} and its certificates expire in {days} days. Replace it: "
+                + Command("pki rotate-ca")
+            )
+
+
+def invalid_at(host: HostObservation, clock: datetime) -> Iterator[str]:
+    for path, facts in host.certificates:
+        if not facts.is_ca and not facts.not_before <= clock < facts.not_after:
+            yield path
+
+
+def clocks(observed: Observation) -> Iterator[tuple[str, datetime]]:
+    """Of all hosts that were reached."""
+    for name, host in observed.reachable.items():
+        if host.machine.clock:
+            yield name, datetime.fromtimestamp(host.machine.clock, UTC)
+
+
+def in_words(behind: timedelta) -> str:
+    minutes = int(behind.total_seconds() // 60)
+    if minutes < 120:
+        return f"{minutes} minutes"
+    return f"{minutes // 60} hours" if minutes < 48 * 60 else f"{minutes // 1440} days"

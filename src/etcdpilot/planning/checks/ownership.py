@@ -1,0 +1,180 @@
+"""Checks that the hosts can be reached, and that they do not belong to another cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.data import began_otherwise
+from etcdpilot.platforms.belonging import is_a_strangers
+from etcdpilot.platforms.choosing import platform_of
+
+
+def unreachable_refusals(
+    needed: frozenset[str], observed: Observation, *, can_replace: bool = False
+) -> Iterator[Refusal]:
+    """A first start needs all hosts, a change only those of its steps. `can_replace`: the cluster
+    works without this host."""
+    for name, host in observed.hosts:
+        if name in needed and isinstance(host, Unknown):
+            remedy = host.remedy or "Start the host, or correct its address in the cluster file."
+            if can_replace:
+                remedy += Remedy(
+                    "\nIf the machine is gone for good:",
+                    Command("member replace {} --host HOST", name),
+                )
+            yield Refusal(
+                f"The host of {name} cannot be checked.",
+                host.why,
+                Remedy(remedy, "Then repeat your command. Nothing was changed."),
+                "I18",
+            )
+
+
+def unreachable_host_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    on_hosts = (step for step in steps if Trait.ONLY_REQUESTS not in step.traits)
+    needed = frozenset(name for step in on_hosts for name in step.hosts)
+    return unreachable_refusals(needed, inputs.observed)
+
+
+def unseen_warnings(inputs: PlanningInput) -> Iterator[str]:
+    """Hosts that cannot be reached, but are not needed by a step."""
+    for name, why in inputs.observed.unreachable.items():
+        if name in inputs.wanted.names:
+            yield f"The host of {name} cannot be checked, so the plan may be incomplete: {why}"
+        else:
+            member, host = plain_name(name), inputs.wanted.machine(name).host
+            yield (
+                f"The old host of {member} ({host}) cannot be reached. "
+                "That is expected if the machine is gone."
+            )
+
+
+def ownership_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Hosts with another etcd, cluster or program that this cluster would disturb."""
+    wanted = inputs.wanted
+    platform, busy = platform_of(wanted), frozenset[str]()
+    if occupation := platform.occupation(inputs):
+        refusal, busy = occupation
+        yield refusal
+    names = (name for name in wanted.names if name not in busy)
+    if strangers := tuple(sorted(name for name in names if is_of_another_state(name, inputs))):
+        yield of_another_state(wanted, strangers)
+    for member in wanted.members:
+        host = inputs.observed.reachable.get(member.name)
+        if host is not None and member.name not in busy:
+            yield from of_another_cluster(wanted, member, host)
+            yield from platform.start_refusals(inputs, member, host)
+
+
+def unreadable_marker(wanted: ClusterSpec, member: MemberSpec, why: str) -> Refusal:
+    return Refusal(
+        f"{platform_of(wanted).marker_place(member)} on {member.host} cannot be read.",
+        why,
+        "Check this file. It contains the name of the cluster that the host belongs to.",
+        "I24",
+        members=(member.name,),
+    )
+
+
+def runs_for_another(
+    wanted: ClusterSpec, member: MemberSpec, host: HostObservation, recorded: RecordedState
+) -> bool:
+    """Whether another cluster uses the service with this member's name."""
+    if isinstance(host.marker, Known):
+        return host.marker.value.cluster != wanted.name
+    return platform_of(wanted).has_foreign_service(member, host, recorded)
+
+
+def of_another_cluster(
+    wanted: ClusterSpec, member: MemberSpec, host: HostObservation
+) -> Iterator[Refusal]:
+    match host.marker:
+        case Unknown(why):
+            yield unreadable_marker(wanted, member, why)
+        case Known(marker) if marker.cluster != wanted.name:
+            yield Refusal(
+                f"The host of {member.name} belongs to the cluster {marker.cluster}.",
+                f"This is recorded in {platform_of(wanted).marker_place(member)} on {member.host}. Nothing was changed.",
+                Remedy(
+                    f"To keep {marker.cluster}, use other hosts for {wanted.name}, or set another service.unit, "
+                    f"paths and ports in the cluster file of {wanted.name}.\nIf {marker.cluster} is not needed any "
+                    "more, free its hosts with its cluster file:",
+                    Command("destroy -f FILE"),
+                    f"If {marker.cluster} has no member on this host any more, free only this host:",
+                    Command("destroy {} --host {}", marker.cluster, member.host),
+                ),
+                "I24",
+                members=(member.name,),
+            )
+        case _:
+            return
+
+
+def is_of_another_state(name: str, inputs: PlanningInput) -> bool:
+    host = inputs.observed.reachable.get(name)
+    return (
+        host is not None
+        and isinstance(host.marker, Known)
+        and host.marker.value.cluster == inputs.wanted.name
+        and is_a_strangers(host.marker.value, inputs.recorded)
+    )
+
+
+def of_another_state(wanted: ClusterSpec, names: tuple[str, ...]) -> Refusal:
+    hosts = "The host of" if len(names) == 1 else "The hosts of"
+    return Refusal(
+        f"{hosts} {listed(names)} {'has' if len(names) == 1 else 'have'} a cluster {wanted.name} that was created with "
+        "another state directory.",
+        "The CA keys of that cluster are in the other state directory.",
+        Remedy(
+            "If it is on this machine, add --state DIR to your command. Otherwise export it where the cluster was "
+            "created, and import it here:",
+            Command("state export FILE"),
+            Command("state import FILE"),
+            "If it is lost for good, create new authorities:",
+            Command("pki rescue --new-ca"),
+        ),
+        "I1",
+        members=names,
+    )
+
+
+def foreign_cluster_refusals(
+    inputs: PlanningInput, steps: Sequence[Step] = ()
+) -> Iterator[Refusal]:
+    """Members that belong to another cluster, which only its ID shows."""
+    if steps and not (inputs.recorded.formed and inputs.recorded.cluster_id):
+        return  # requests to a cluster need no state directory, and without it its ID is not known
+    changed = (
+        "If you changed the discovery token in the cluster file, write the old one again. Otherwise:\n"
+        if inputs.recorded.tried
+        else ""
+    )
+    for name, status in inputs.observed.etcd.statuses:
+        if (
+            isinstance(status, Known)
+            and not began_otherwise(inputs, name)  # `data_refusals` says what to do
+            and as_hex(status.value.cluster_id) != inputs.recorded.cluster_id
+        ):
+            yield Refusal(
+                f"{name} belongs to another cluster.",
+                f"Its cluster ID is {as_hex(status.value.cluster_id)}. The ID of {inputs.wanted.name} is "
+                f"{inputs.recorded.cluster_id}.",
+                Remedy(
+                    f"{changed}Find out which cluster uses the data of {name} before you change anything:",
+                    Command("status"),
+                ),
+                "I1",
+                members=(name,),
+            )

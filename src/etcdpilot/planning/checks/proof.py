@@ -1,0 +1,205 @@
+"""Simulates a plan, and refuses it if the quorum would be lost or is missing, or if a member
+would not come back.
+
+The numbers are those of the promises in `model/codes/codes.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.state.restoring import MiB
+from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.unreachable import NO_LEADER
+
+START_FIRST = Remedy("Start the members that are down first:", Command("up"))
+# A restart frees the 64 MB that etcd reserves for its log, so only the database needs more space.
+ROOM_TO_START = 16 * MiB
+
+
+def alarm_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
+    """With an alarm, members can only leave. None joins, restarts or gets another release."""
+    observed = inputs.observed.etcd
+    moved = [step for step in steps if Trait.BLOCKED_BY_ALARM in step.traits]
+    if observed.alarms and moved:
+        raised = ", ".join(sorted({alarm.type.value for alarm in observed.alarms}))
+        yield Refusal(
+            f"Cannot {moved[0].title} while an alarm is raised.",
+            f"{raised} is raised.",
+            Remedy(
+                "Repair that first:",
+                Command("recover nospace") if "NOSPACE" in raised else Command("health"),
+            ),
+            "I22",
+        )
+
+
+def login_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """Without a login, the member list, the leader and the alarms are unknown."""
+    if refusing := inputs.observed.etcd.refusing:
+        name, refused = next(iter(refusing.items()))
+        yield Refusal(
+            f"etcdpilot cannot log in to {inputs.wanted.name}.",
+            f"{name} runs and has a quorum, but {refused.why}.",
+            refused.remedy,
+        )
+
+
+def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """Members that do not answer this machine may still answer their clients, unless they say that
+    they have no leader, or are shutting down."""
+    voters, hosts = inputs.observed.membership.voters, inputs.observed.reachable
+    running = {
+        name
+        for name in voters
+        if name in hosts
+        and hosts[name].runs
+        and not hosts[name].is_stopping
+        and inputs.observed.etcd.status(name) != Unknown(NO_LEADER)
+    }
+    for step in steps:
+        if Trait.MAY_COST_QUORUM not in step.traits:
+            continue
+        if len(running) > len(voters) // 2 >= len(running - set(step.hosts)):
+            yield Refusal(
+                f"Cannot {step.title}: they run, and the cluster may need them for its quorum.",
+                "They do not answer this machine, but they may still answer their clients.",
+                Remedy(
+                    "Make sure that this machine can connect to their client ports, and run this again. If no client "
+                    "can use the cluster, stop all members, and start them with their new files:",
+                    Command("down"),
+                    Command("apply"),
+                ),
+                "I2",
+                members=step.hosts,
+            )
+
+
+def full_disk_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
+    """With a full disk, a running etcd continues for a while, but does not start again."""
+    restarts = (step for step in steps if Trait.RESTARTS in step.traits)
+    for name in dict.fromkeys(name for step in restarts for name in step.hosts):
+        host = inputs.observed.reachable.get(name)
+        if host is not None and host.machine.free_bytes < ROOM_TO_START:
+            yield Refusal(
+                f"The disk of {name} is full, so it would not start again after a restart.",
+                f"{host.machine.free_bytes // MiB} MiB are free where its data is, {ROOM_TO_START // MiB} MiB are needed.",
+                f"Free space on the host of {name}, and run this again.",
+                members=(name,),
+            )
+
+
+def planned_steps(steps: Iterable[Step], start: Membership) -> Iterator[PlannedStep]:
+    """Each step with the membership it relies on and the one it leaves."""
+    now = start
+    for step in steps:
+        then = step.after(now)
+        yield PlannedStep(step, relies_on=now, leaves=then)
+        now = then
+
+
+def quorum_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
+    """At most one for each step."""
+    return filter(None, map(broken_promise, planned_steps(steps, inputs.observed.membership)))
+
+
+def broken_promise(each: PlannedStep) -> Refusal | None:
+    before = each.relies_on.quorum
+    meanwhile, then = each.step.during(each.relies_on).quorum, each.leaves.quorum
+    if Trait.MAY_COST_QUORUM in each.step.traits:
+        return None  # only asked for explicitly, by the commands whose purpose it is
+    if Trait.NEEDS_MAJORITY in each.step.traits and not before.holds:
+        return Refusal(
+            f"Cannot {each.step.title}: the cluster has no quorum.",
+            f"{short_of(before)}.",
+            Remedy(START_FIRST, "If they are gone for good:", Command("recover quorum")),
+            "I2",
+        )
+    if (
+        isinstance(each.step, PromoteLearner)
+        and each.relies_on.state_of(each.step.member) is not MemberState.LEARNING
+    ):
+        return Refusal(
+            f"Cannot {each.step.title}: it is not a running learner.",
+            f"The state of {each.step.member} is: {each.relies_on.state_of(each.step.member).value}.",
+            "Start it, or remove it from the cluster file, and run this again.",
+            "I5",
+        )
+    if (
+        isinstance(each.step, PromoteLearner)
+        and before.voters > 1
+        and before.answering < then.needed
+    ):
+        return Refusal(
+            f"Cannot {each.step.title}: the cluster would stop if this member failed.",
+            f"{then.needed} of {then.voters} voters are needed. Without {each.step.member}, {before.answering} answer.",
+            START_FIRST,
+            "I5",
+        )
+    if isinstance(each.step, RemoveMember) and before.voters and not then.voters:
+        return Refusal(
+            f"Cannot {each.step.title}: it is the last voter.",
+            "A cluster needs at least one voter.",
+            Remedy("Add another member first:", Command("member add NAME HOST")),
+            "I2",
+        )
+    if leaves_healthy(each) and before.answering < before.voters:
+        states = each.relies_on.states
+        down = tuple(name for name, state in states if state is MemberState.DOWN)
+        return Refusal(
+            f"Cannot {each.step.title} while {listed(down)} {'is' if len(down) == 1 else 'are'} down: one more failure "
+            f"would stop the cluster.",
+            f"{short_of(before)}.",
+            Remedy(
+                f"Start {listed(down)} first:",
+                Command("up"),
+                "If that is not possible, replace it:",
+                Command("member replace {}", plain_name(down[0])),
+            ),
+            "I8",
+        )
+    if before.holds and not (meanwhile.holds and then.holds) and not reduces_redundancy(each):
+        worst = meanwhile if not meanwhile.holds else then
+        return Refusal(
+            f"Cannot {each.step.title}: the cluster would lose its quorum.",
+            f"During this step: {short_of(worst)}.",
+            START_FIRST,
+            "I2",
+        )
+    if len(each.leaves.learners) > max(1, len(each.relies_on.learners)):
+        return Refusal(
+            f"Cannot {each.step.title}: there is already a learner.",
+            "etcd allows one learner at a time.",
+            "Wait until the first one is promoted, or remove it.",
+            "I6",
+        )
+    return None
+
+
+def leaves_healthy(each: PlannedStep) -> bool:
+    return (
+        isinstance(each.step, RemoveMember)
+        and each.relies_on.state_of(each.step.member) is MemberState.VOTING
+    )
+
+
+def reduces_redundancy(each: PlannedStep) -> bool:
+    """A restart in a healthy cluster with one or two members always interrupts it."""
+    quorum = each.relies_on.quorum
+    return (
+        Trait.PAUSES_MEMBER in each.step.traits
+        and quorum.voters <= 2
+        and quorum.answering == quorum.voters
+    )
+
+
+def short_of(quorum: Quorum) -> str:
+    return f"{quorum.answering} of {quorum.voters} voters answer, {quorum.needed} are needed"

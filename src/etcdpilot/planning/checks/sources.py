@@ -1,0 +1,80 @@
+"""Checks that certificates cover the addresses from which members connect to their peers.
+
+etcd compares them. A host with several addresses may use another one than it advertises. Then
+members connect in only one direction, although all health checks succeed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.rendering.certificate_files import peer_certificate
+
+
+def source_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """For a new cluster."""
+    for member, missing, by_name in unnamed_sources(inputs):
+        if not by_name:
+            yield Refusal(
+                f"The connections of {member.name} to its peers come from {missing}, which its certificate does not cover.",
+                "Its peers would reject these connections. Nothing was changed.",
+                remedy(inputs.wanted, missing),
+                "I13",
+            )
+
+
+def source_warnings(inputs: PlanningInput, *, formed: bool) -> Iterator[str]:
+    """For an existing cluster, which continues to work."""
+    for member, missing, by_name in unnamed_sources(inputs):
+        if not formed and not by_name:
+            continue
+        only = (
+            "them only while the reverse DNS name of that address is in the certificate"
+            if by_name
+            else "none of these connections"
+        )
+        yield (
+            f"The connections of {member.name} to its peers come from {missing}, which its certificate does not cover: "
+            f"its peers accept {only}. {remedy(inputs.wanted, missing)}"
+        )
+
+
+def unnamed_sources(inputs: PlanningInput) -> Iterator[tuple[MemberSpec, str, bool]]:
+    """(member, address, whether a name in the certificate may be enough)."""
+    wanted = inputs.wanted
+    if not wanted.encrypted:
+        return
+    for member in wanted.members:
+        host, named_source = (
+            inputs.observed.reachable.get(member.name),
+            named(wanted, member, inputs.recorded),
+        )
+        if host is None or named_source is None:
+            continue
+        names, addresses = named_source
+        for source in host.sources:
+            if source not in addresses and addresses:
+                yield member, source, bool(names)
+
+
+def named(
+    wanted: ClusterSpec, member: MemberSpec, recorded: RecordedState
+) -> tuple[tuple[str, ...], tuple[str, ...]] | None:
+    """The names and the addresses in its peer certificate, or None."""
+    if wanted.tls.issuer.issues_here:
+        spec = peer_certificate(wanted, member)
+        return spec.dns_names, spec.ip_addresses
+    for pair in recorded.given.pairs:
+        if pair.owner == member.name and pair.purpose is Purpose.PEER and pair.facts is not None:
+            return pair.facts.dns_names, pair.facts.ip_addresses
+    return None
+
+
+def remedy(wanted: ClusterSpec, missing: str) -> str:
+    if not wanted.tls.issuer.issues_here:
+        return f"Have a new certificate issued that also covers {missing}."
+    return f"Add extra-names: [{missing}] to the member in the cluster file."

@@ -1,0 +1,68 @@
+"""Protects the keys of etcd's v2 API in upgrades, and says when a backup leaves them out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.v2_api import REMOVED, loses_v2, serves_v2
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
+from etcdpilot.model.steps.steps import SaveSnapshot, Step
+from etcdpilot.planning.checks.last_runs import releases
+from etcdpilot.rendering.running import options_in_force
+
+
+def serving_v2(inputs: PlanningInput) -> tuple[str, ...]:
+    """By the options of their processes, or for stopped members by those in the cluster file."""
+    now = releases(inputs)
+    found = []
+    for member in inputs.wanted.members:
+        host = inputs.observed.reachable.get(member.name)
+        options = options_in_force(host) if host and host.runs else dict(member.options)
+        if serves_v2(options, now.get(member.name)):
+            found.append(member.name)
+    return tuple(found)
+
+
+def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
+    """The API is on by default up to 3.3, off by default in 3.4 and 3.5, and gone in 3.6."""
+    now, serving = releases(inputs), serving_v2(inputs)
+    older = tuple(name for name in serving if name in now and now[name].line < REMOVED)
+    if older and target.line >= REMOVED:
+        yield Refusal(
+            f"etcd {target} has no v2 API, but it is enabled on {listed(older)}.",
+            "Data that was stored through it would be lost, and etcd 3.6 does not start with such data.",
+            Remedy(
+                "Remove enable-v2 from etcd.options and apply. To see what is still stored, check a copy of each "
+                "data directory:",
+                Command.shell("etcdutl check v2store --data-dir COPY", remark="(3.5.32 or newer)"),
+                "Then upgrade.",
+            ),
+            "I20",
+        )
+        return
+    losing = tuple(
+        name
+        for name in older
+        if loses_v2(dict(inputs.wanted.member(name).options), now[name], target)
+    )
+    if losing:
+        yield Refusal(
+            f"The upgrade to etcd {target} would turn off the v2 API of {listed(losing)}.",
+            "It is on by default up to etcd 3.3, and off from 3.4 on. Clients that use it would lose access to their keys, "
+            "and no backup contains these keys.",
+            Remedy(
+                "Set `enable-v2: true` under etcd.options in the cluster file. If no client uses the v2 API, set "
+                "`enable-v2: false`. Then run:",
+                Command("apply"),
+            ),
+            "I19",
+        )
+
+
+def v2_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[str]:
+    if any(isinstance(step, SaveSnapshot) for step in steps) and serving_v2(inputs):
+        yield V2_IS_NOT_SAVED

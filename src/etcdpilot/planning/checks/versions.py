@@ -1,0 +1,250 @@
+"""Plans upgrades and downgrades, and refuses those that etcd does not support.
+
+Members only work with those of the next minor release. Sources: etcd's upgrade guides, and tests
+with each release.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.etcd.releases import (
+    OLDEST_LINE,
+    OLDEST_TO_UPGRADE,
+    recommended,
+    refusals_as_upgrade_target,
+)
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec, Directory
+from etcdpilot.model.spec.upgrade_first import UpgradeFirst
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.steps.release_steps import (
+    CancelDowngrade,
+    CheckStoredMembership,
+    EnableDowngrade,
+    SaveRaftSnapshots,
+)
+from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, Step
+from etcdpilot.planning.checks.adopted import is_as_found
+from etcdpilot.planning.checks.last_runs import missing_release_refusals, releases
+from etcdpilot.planning.checks.v2_api import v2_refusals
+
+# Since this release, the data on the disk also shows promotions and removals correctly, as 3.6
+# needs.
+SAFE_FOR_3_6 = Version(3, 5, 32)
+FIRST_WITH_DOWNGRADE = (3, 6)
+
+
+def install_steps(
+    wanted: ClusterSpec, observed: Observation, had: dict[str, LastRun] | None = None
+) -> Iterator[InstallBinaries]:
+    """Install the wanted release on hosts. `had`: members that start with their last release."""
+    if not wanted.abilities.installs_binaries or wanted.version is None:
+        return
+    lacking: dict[Version, list[str]] = {}
+    for name, host in observed.reachable.items():
+        release = had[name].release if had and name in had else wanted.version
+        runs = (
+            isinstance(observed.etcd.members, Known)
+            and observed.membership.state_of(name) is not MemberState.DOWN
+        )
+        if is_as_found(wanted, host):
+            continue
+        if name in wanted.names and not host.has_installed(release) and not runs:
+            lacking.setdefault(release, []).append(name)
+    for release, names in sorted(lacking.items()):
+        yield InstallBinaries(tuple(names), str(release))
+
+
+def preparing_steps(
+    wanted: ClusterSpec, observed: Observation, reasons: dict[str, str], now: dict[str, Version]
+) -> Iterator[Step]:
+    """Steps before the first member changes its release: a backup, and checks of the data.
+
+    `now`: the releases that the members run by then. Members that already have the new one, after
+    an interruption, are not checked again.
+    """
+    yield from cancelling_steps(wanted, observed, now)
+    now = {name: version for name, version in now.items() if name in wanted.names}
+    if wanted.version is None or not any(
+        now[name] != wanted.version for name in reasons if name in now
+    ):
+        return
+    yield SaveSnapshot(because=f"the members go from {min(now.values())} to {wanted.version}")
+    older = tuple(sorted(name for name, version in now.items() if version.line < (3, 6)))
+    if older and wanted.version.line >= (3, 6):
+        yield CheckStoredMembership(older)
+    late = tuple(sorted(name for name, version in now.items() if version.line < (3, 7)))
+    if late and wanted.version.line >= (3, 7):
+        yield SaveRaftSnapshots(late)
+    if wanted.version.line < min(version.line for version in now.values()):
+        yield EnableDowngrade(f"{wanted.version.major}.{wanted.version.minor}.0")
+
+
+def cancelling_steps(
+    wanted: ClusterSpec, observed: Observation, now: dict[str, Version]
+) -> Iterator[CancelDowngrade]:
+    """Cancel a downgrade if the cluster file has the newer release again.
+
+    If no member answers, it is unknown whether different releases come from an upgrade or a
+    downgrade.
+    """
+    answers = [status.value for _, status in observed.etcd.statuses if isinstance(status, Known)]
+    targets = [Version.parse(each.downgrade_target) for each in answers if each.downgrade_target]
+    perhaps = not answers and len({version.line for version in now.values()}) > 1
+    if wanted.version is None or wanted.version.line < FIRST_WITH_DOWNGRADE:
+        return
+    if perhaps or any(target.line < wanted.version.line for target in targets):
+        yield CancelDowngrade()
+
+
+def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Changes that etcd does not support, or that can lose data. Stopped members count with their
+    last release."""
+    wanted, observed = inputs.wanted, inputs.observed
+    yield from missing_release_refusals(inputs)
+    now = releases(inputs)
+    target = wanted.version
+    if target is None or not now or all(version == target for version in now.values()):
+        return
+    first, last = min(now.values()), max(now.values())
+    if first.line < OLDEST_TO_UPGRADE:
+        yield Refusal(
+            f"etcdpilot cannot upgrade etcd {first}.",
+            "etcd before 3.3 can neither move the leadership nor compare the data of its members.",
+            Remedy("Upgrade in these steps:", *UpgradeFirst.of(wanted, first).upgrade()),
+            "I19",
+        )
+        return
+    for why in refusals_as_upgrade_target(target):
+        advised = good(*max(target.line, OLDEST_LINE))
+        remedy = "Use a recommended release:\n" + command(wanted, advised)
+        yield Refusal(f"Changing the members to etcd {target} is not possible.", why, remedy, "I19")
+    if target.line > first.line:
+        yield from upgrade_refusals(wanted, target, first)
+        yield from v2_refusals(inputs, target)
+    if target.line < last.line and first.line != target.line:
+        yield from downgrade_refusals(wanted, target, last)
+    if target.line < last.line:
+        yield from joining_refusals(wanted, observed, target)
+    yield from out_of_reach_refusals(wanted, observed, now, target)
+
+
+def out_of_reach_refusals(
+    wanted: ClusterSpec, observed: Observation, now: dict[str, Version], target: Version
+) -> Iterator[Refusal]:
+    """The data of all members is checked or converted before the first one changes its minor
+    release."""
+    out_of_reach = tuple(
+        each.name
+        for each in wanted.members
+        if observed.membership.state_of(each.name) is MemberState.DOWN
+        and each.name not in observed.reachable
+    )
+    if out_of_reach and any(
+        version.line != target.line for name, version in now.items() if name not in out_of_reach
+    ):
+        yield Refusal(
+            f"The members cannot be changed to {target} while {listed(out_of_reach)} cannot be reached.",
+            "The data of every member must be checked or converted first.",
+            Remedy(
+                "Start the host, then run this again. If the machine is gone for good, replace the member first:",
+                Command("member replace {} --host HOST", out_of_reach[0]),
+            ),
+            "I19",
+        )
+
+
+def joining_refusals(
+    wanted: ClusterSpec, observed: Observation, target: Version
+) -> Iterator[Refusal]:
+    """No new member can start during a downgrade."""
+    waiting = (MemberState.ABSENT, MemberState.ADDED)
+    for member in wanted.members:
+        if observed.membership.state_of(member.name) not in waiting:
+            continue
+        remove = Remedy(
+            "Remove it now, and add it again after the downgrade:",
+            Command("member remove {}", member.name),
+        )
+        finish = Remedy(
+            f"Remove {member.name} from the cluster file, and finish the downgrade:",
+            Command("apply"),
+            "Add the member again afterwards.",
+        )
+        yield Refusal(
+            f"{member.name} cannot join while the cluster is downgraded to {target}.",
+            "etcd does not let a new member join during a downgrade.",
+            remove if member.retire else finish,
+            "I4",
+        )
+
+
+def command(wanted: ClusterSpec, release: Version) -> Advice:
+    """The command that upgrades to this release. For members on this machine, it finds etcd."""
+    named = isinstance(wanted.source, Directory) and not wanted.abilities.runs_binaries_in_place
+    directory = "--etcd-dir DIR" if named else ""
+    return Remedy(Command("upgrade {}", release).plus(directory))
+
+
+def good(major: int, minor: int) -> Version:
+    first = Version(major, minor, 0)
+    return recommended(first) or first
+
+
+def releases_on_the_way(first: Version, target: Version) -> tuple[Version, ...]:
+    """The releases that all members must run, one after the other, to get from `first` to
+    `target`, which is the last one."""
+    way = []
+    while first.major == target.major and first.line < target.line:
+        if first.line == (3, 5) and first < SAFE_FOR_3_6:
+            first = good(3, 5)
+        elif target.minor - first.minor > 1:
+            first = good(first.major, first.minor + 1)
+        else:
+            break
+        way.append(first)
+    return (*way, target)
+
+
+def upgrade_refusals(wanted: ClusterSpec, target: Version, first: Version) -> Iterator[Refusal]:
+    if target.major != first.major or target.minor - first.minor > 1:
+        step = f"{first.major}.{first.minor + 1}"
+        yield Refusal(
+            f"etcd {first} cannot be changed to {target} in one step.",
+            "Members can only work with members of the next minor release.",
+            f"Upgrade to {step} first, then continue:\n"
+            + command(wanted, good(first.major, first.minor + 1)),
+            "I19",
+        )
+    elif first.line == (3, 5) and first < SAFE_FOR_3_6:
+        yield Refusal(
+            f"etcd {first} cannot be upgraded to {target} yet.",
+            f"With data of releases before {SAFE_FOR_3_6}, etcd 3.6 can bring back removed members and old learners.",
+            f"Upgrade to {SAFE_FOR_3_6} or newer first:\n" + command(wanted, good(3, 5)),
+            "I20",
+        )
+
+
+def downgrade_refusals(wanted: ClusterSpec, target: Version, last: Version) -> Iterator[Refusal]:
+    if last.line < FIRST_WITH_DOWNGRADE:
+        yield Refusal(
+            f"etcd {last} cannot be downgraded to {target}.",
+            "etcd supports downgrades only from 3.6 on. An older etcd does not start with newer data.",
+            "Keep the present release, or restore a snapshot that the older release took.",
+            "I19",
+        )
+    elif target.major != last.major or last.minor - target.minor > 1:
+        yield Refusal(
+            f"etcd {last} cannot be changed to {target} in one step.",
+            "Downgrades go one minor release at a time.",
+            f"Downgrade to {last.major}.{last.minor - 1} first:\n"
+            + command(wanted, good(last.major, last.minor - 1)),
+            "I19",
+        )

@@ -1,0 +1,1 @@
+"""The plans of commands. Start reading in `apply.py`."""

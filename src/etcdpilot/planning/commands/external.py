@@ -1,0 +1,37 @@
+"""Plans for external clusters. Their refusals contain commands that work without access to
+hosts."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.plans.plans import Plan
+
+# What does the same for an external cluster.
+INSTEAD = {
+    Command("up"): Command.shell("systemctl start etcd", remark="# on their hosts"),
+    Command("apply"): Command("member promote"),
+    Command("recover quorum"): Command.shell(
+        "etcdutl snapshot restore SNAPSHOT", remark="# on the hosts of a new cluster"
+    ),
+}
+
+
+def without_hosts(plan: Plan) -> Plan:
+    refusals = (replace(each, remedy=for_external_cluster(each.remedy)) for each in plan.refusals)
+    return replace(plan, refusals=tuple(refusals))
+
+
+def for_external_cluster(remedy: Advice, latest: str = "") -> Remedy:
+    """The same advice, with commands for external clusters. `latest`: the URL of that backup."""
+
+    def instead(command: Command) -> Command:
+        if command.verb == "ctl":
+            return Command.shell("etcdctl {}", command.arguments[1:])
+        if latest and command.words[:3] == ("backup", "show", "latest"):
+            path = latest.removeprefix("file://")
+            return Command("backup show {}", path, selects=False).plus("{}", command.words[3:])
+        return INSTEAD.get(command, command)
+
+    return Remedy(remedy).replacing(instead)

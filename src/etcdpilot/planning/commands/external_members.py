@@ -1,0 +1,151 @@
+"""Who joins and leaves a cluster that somebody else runs. etcdpilot changes the member list; the
+user starts and stops etcd on the hosts.
+
+A new member joins as a learner and gets its vote in a second run of the same command, once it runs:
+until then the others need no more members for a majority than before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, RosterEntry
+from etcdpilot.model.spec.external import external_member
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import (
+    AddLearner,
+    PromoteLearner,
+    RemoveMember,
+    UpdateMember,
+)
+from etcdpilot.model.steps.step_facts import stopped
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks import proof
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.converge.members import hand_over
+
+
+def with_newcomer(wanted: ClusterSpec, name: str, peer_urls: tuple[str, ...]) -> ClusterSpec:
+    """The cluster with this member instead of any other with its name or one of its URLs: etcd
+    calls a member by its name only after it has started."""
+    entry = RosterEntry(name, peer_urls, ())
+    others = tuple(each for each in wanted.members if not is_same(each, name, peer_urls))
+    return replace(wanted, members=(*others, external_member(entry)))
+
+
+def with_urls(wanted: ClusterSpec, name: str, peer_urls: tuple[str, ...]) -> ClusterSpec:
+    """The member keeps its name at all of these."""
+    members = (
+        replace(each, advertise_peer_urls=peer_urls) if each.name == name else each
+        for each in wanted.members
+    )
+    return replace(wanted, members=tuple(members))
+
+
+def is_same(member: MemberSpec, name: str, peer_urls: tuple[str, ...]) -> bool:
+    return member.name == name or bool(set(member.advertise_peer_urls) & set(peer_urls))
+
+
+def join_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
+    """The next step of a member that joins; none while it waits to be started, or has joined."""
+    match inputs.observed.membership.state_of(name):
+        case MemberState.ABSENT:
+            return adding_plan(inputs, [AddLearner(name, peer_urls)])
+        case MemberState.LEARNING:
+            return plan_of(inputs, [PromoteLearner(name)])
+        case _:
+            return plan_of(inputs)
+
+
+def promote_plan(inputs: PlanningInput) -> Plan:
+    """Every learner that runs. A refusal if there is one that does not."""
+    states = inputs.observed.membership
+    waiting = [
+        name for name in sorted(states.learners) if states.state_of(name) is MemberState.ADDED
+    ]
+    steps = [PromoteLearner(name) for name in sorted(states.learners - set(waiting))]
+    if not waiting:
+        return plan_of(inputs, steps)
+    refusal = Refusal(
+        f"{waiting[0]} is registered as a member, but it does not run.",
+        "It gets its vote when it runs and has caught up.",
+        Remedy("Start it on its host, or remove it:", Command("member remove {}", waiting[0])),
+        "I5",
+    )
+    return plan_of(inputs, steps, [refusal])
+
+
+def leave_plan(inputs: PlanningInput, name: str) -> Plan:
+    """A leader hands over first."""
+    if name not in inputs.entries:
+        return plan_of(inputs)
+    return plan_of(inputs, leave(inputs, name))
+
+
+def leave(inputs: PlanningInput, name: str) -> Iterator[Step]:
+    yield from hand_over(name, inputs)
+    member_id = as_hex(inputs.entries[name].id)
+    yield RemoveMember(name, member_id, because="it was requested")
+
+
+def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
+    """A member that is down leaves, and an empty one of its name joins; then as `join_plan`."""
+    if inputs.observed.membership.state_of(name) is not MemberState.DOWN:
+        return join_plan(inputs, name, peer_urls)
+    return adding_plan(inputs, [*leave(inputs, name), AddLearner(name, peer_urls)])
+
+
+def move_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
+    """The others look for it at the new address from then on, so it must be spared until it
+    listens there."""
+    entry = inputs.entries[name]
+    if entry.is_at(peer_urls):
+        return plan_of(inputs)
+    step = UpdateMember(name, as_hex(entry.id), peer_urls)
+    return plan_of(inputs, [step], move_refusals(inputs, name))
+
+
+def move_refusals(inputs: PlanningInput, name: str) -> Iterator[Refusal]:
+    states = inputs.observed.membership
+    meanwhile = stopped((name,), states).quorum
+    if inputs.entries[name].is_learner:
+        yield Refusal(
+            f"{name} is a learner, and its address cannot be changed now.",
+            "Some releases of etcd make a learner a voter at once when its address changes, even if it has not "
+            "copied all data.",
+            Remedy("Promote it first:", Command("member promote")),
+            "I23",
+        )
+    elif states.quorum.voters > 2 and not meanwhile.holds:
+        yield Refusal(
+            f"The address of {name} cannot be changed now: the cluster would lose quorum.",
+            f"Until {name} listens there, {proof.short_of(meanwhile)}.",
+            proof.START_FIRST,
+            "I2",
+        )
+
+
+def adding_plan(inputs: PlanningInput, steps: Iterable[Step]) -> Plan:
+    found = plan_of(inputs, steps)
+    return replace(found, refusals=(*found.refusals, *unhealthy_refusals(found.steps)))
+
+
+def unhealthy_refusals(steps: Iterable[PlannedStep]) -> Iterator[Refusal]:
+    """etcd accepts a new member only while every voter answers."""
+    for each in steps:
+        before = each.relies_on
+        down = [name for name, state in before.states if state is MemberState.DOWN]
+        if isinstance(each.step, AddLearner) and before.quorum.holds and down:
+            yield Refusal(
+                f"{each.step.member} cannot be added now.",
+                f"{down[0]} is down, and etcd accepts a new member only while all others answer.",
+                Remedy(
+                    f"Start {down[0]} on its host, or replace it:",
+                    Command("member replace {}", down[0]),
+                ),
+                "I4",
+            )

@@ -1,0 +1,107 @@
+"""What each command may do while an operation is open.
+
+A cell only says whether the command may be planned. Its plan still passes all safety checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum
+
+from etcdpilot.model.advice import Remedy, mention
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
+
+
+class Admission(Enum):
+    CONTINUE = "continue"  # the command finishes the operation
+    ALLOW = "allow"  # the operation stays open, and can still be finished afterwards
+    REFUSE = "refuse"
+
+
+GO_ON, ALLOW, REFUSE = Admission.CONTINUE, Admission.ALLOW, Admission.REFUSE
+
+# The columns are in the order of `OperationKind`.
+#
+# first start  Until it is complete, members may start without data, so nothing restarts them.
+# replacement  The planners see the member list, and refuse what is not safe with it.
+# restore,     Between the two clusters, a member may have old data, new data or none. Only the
+# recovery     restore starts members then. `pki rescue` writes certificates, and starts none.
+# rotation,    The phase decides which CA signs, whatever command writes the files. A rescue needs a
+# rescue       majority of the hosts, so it must be possible to replace lost ones.
+# destroy      Some members are gone, and the others must not go on alone.
+# pause        Every plan that ends with a quorum resumes the failover.
+#
+# `down` and `destroy` are never refused.
+# fmt: off
+TABLE: dict[str, tuple[Admission, ...]] = {
+    #                     first   replace restore recover rotate  rescue  destroy pause
+    "apply":              (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "member add":         (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "member remove":      (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "member replace":     (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "member update":      (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "member promote":     (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "migrate":            (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "upgrade":            (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "up":                 (GO_ON,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "upkeep run":         (REFUSE, GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "restart":            (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "member move-leader": (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "defrag":             (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "recover nospace":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "backup schedule":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "pki renew":          (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "pki rotate-ca":      (REFUSE, ALLOW,  REFUSE, REFUSE, GO_ON,  REFUSE, REFUSE, GO_ON),
+    "pki rescue":         (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  GO_ON,  REFUSE, GO_ON),
+    "restore":            (ALLOW,  ALLOW,  GO_ON,  GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW),
+    "recover quorum":     (ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW),
+    "down":               (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW),
+    "destroy":            (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  GO_ON,  ALLOW),
+}
+# fmt: on
+
+# They write records, but change no member, and an import may be the way out of a damaged record.
+ALWAYS_ALLOWED = ("pki client", "pki request", "pki import", "state import", "state take-over")
+TABLE |= dict.fromkeys(ALWAYS_ALLOWED, (ALLOW,) * len(OperationKind))
+
+
+def admissions(command: str) -> dict[OperationKind, Admission]:
+    """The row of a command such as `member remove etcd-2`. KeyError if it has none."""
+    words = command.split()
+    row = TABLE.get(" ".join(words[:2])) or TABLE[words[0]]
+    return dict(zip(OperationKind, row, strict=True))
+
+
+def operation_refusals(
+    command: str, cluster: str, binding: Iterable[OpenOperation]
+) -> tuple[Refusal, ...]:
+    """One for each operation that `command` must wait for. That of `destroy` is first, because it
+    refuses to finish the others."""
+    row = admissions(command)
+    refusing = (each for each in binding if row[each.kind] is REFUSE)
+    ordered = sorted(refusing, key=lambda each: each.kind is not OperationKind.DESTROY)
+    return tuple(refusal_by(each, cluster) for each in ordered)
+
+
+def refusal_by(operation: OpenOperation, cluster: str) -> Refusal:
+    if operation.restore is not None:
+        return Refusal(
+            f"The restore from {operation.restore.source.name} is not finished.",
+            "The old cluster was stopped, and the new one has not started yet.",
+            Remedy("Continue it:", operation.command),
+        )
+    if operation.kind is OperationKind.DESTROY:
+        return Refusal(
+            f"{cluster} is being destroyed.",
+            f"{mention('destroy')} was interrupted, or could not reach all hosts.",
+            Remedy(
+                "Finish it. It renames all data, and says at its end how to bring the cluster back:",
+                operation.command,
+            ),
+        )
+    return Refusal(
+        f"The {operation.kind.value} of {cluster} is not finished.",
+        f"It began at {operation.rotation.began}." if operation.rotation else "It was interrupted.",
+        Remedy("Finish it first:", operation.command),
+    )

@@ -1,0 +1,134 @@
+"""Decides what the automatic maintenance repairs: full databases, learners that never started, and
+members whose hosts are gone."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.answers import AlarmType
+from etcdpilot.model.member_refs import retired
+from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.upkeep_policy import (
+    Action,
+    AutomaticChange,
+    ChangeHistory,
+    LastingProblem,
+    UpkeepPolicy,
+)
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.converge.members import clear
+
+LOOKS = 3  # in a row, before a member counts as dead: it may only be restarting each time
+
+
+def find_problems(inputs: PlanningInput) -> Iterator[AutomaticChange]:
+    """What could be repaired. A full database comes first, because no member can change before."""
+    wanted, membership = inputs.wanted, inputs.observed.membership
+    if any(alarm.type is AlarmType.NOSPACE for alarm in inputs.observed.etcd.alarms):
+        yield AutomaticChange(Action.NOSPACE)
+    for name, entry in sorted(inputs.entries.items()):
+        state, member_id = membership.state_of(name), as_hex(entry.id)
+        replaces = name in wanted.names and wanted.member(name).retire
+        if state is MemberState.ADDED and not entry.name and not replaces:
+            yield AutomaticChange(Action.LEARNERS, name, member_id)
+        elif (
+            state is MemberState.DOWN
+            and name in wanted.names
+            and name in inputs.observed.unreachable
+        ):
+            yield AutomaticChange(Action.REPLACE, name, member_id)
+
+
+def interrupted_replacement(wanted: ClusterSpec, history: ChangeHistory) -> AutomaticChange | None:
+    """A replacement that is in the cluster file already, and that was not completed."""
+    for made in reversed(history.changes):
+        change = made.change
+        if change.action is not Action.REPLACE or change.member not in wanted.names:
+            continue
+        member = wanted.member(change.member)
+        if (member.host, member.retire) == (change.host, change.member_id):
+            return None if made.ended else change
+    return None
+
+
+def changes_to_make(
+    wanted: ClusterSpec, policy: UpkeepPolicy, history: ChangeHistory, now: datetime
+) -> Iterator[tuple[AutomaticChange, str]]:
+    """Each with the reason why it has to wait, which may be empty."""
+    unfinished = interrupted_replacement(wanted, history)
+    if unfinished:
+        yield unfinished, ""
+    for problem in history.problems:
+        if problem.change.action is Action.REPLACE and not policy.spares:
+            continue  # `doctor` says what to do about a dead member
+        yield problem.change, reason_to_look_again(problem, policy, now)
+
+
+def reason_to_look_again(problem: LastingProblem, policy: UpkeepPolicy, now: datetime) -> str:
+    """Why a problem is not repaired yet; empty if it has lasted long enough."""
+    if problem.change.action is Action.NOSPACE:
+        return ""
+    replaces = problem.change.action is Action.REPLACE
+    repair = "replace it with a new member on a spare host" if replaces else "remove it"
+    if problem.change.action not in policy.automatic:
+        repair = f"propose to {repair}"
+    minutes = int((policy.repair_after - (now - problem.since)).total_seconds() // 60) + 1
+    if minutes > 0:
+        return f"{problem.change.title}. If this lasts for another {minutes} minutes, a later `upkeep run` will {repair}"
+    if problem.looks < LOOKS:
+        return f"{problem.change.title}. If `upkeep run` finds this {LOOKS} times, it will {repair}"
+    return ""
+
+
+def free_spares(wanted: ClusterSpec, policy: UpkeepPolicy) -> tuple[str, ...]:
+    """Spare hosts without a member, in the order of the cluster file."""
+    used = {member.host for member in (*wanted.members, *wanted.former)}
+    return tuple(host for host in policy.spares if host not in used)
+
+
+def remove_learner_plan(inputs: PlanningInput, change: AutomaticChange) -> Plan:
+    """Remove a learner that has never started. It has no data and no vote."""
+    why = "it was added, but has never started"
+    steps: list[Step] = [RemoveMember(change.member, change.member_id, because=why)]
+    steps += clear(change.member, inputs)
+    return plan_of(inputs, steps)
+
+
+def is_still_dead(plan: Plan, member: str) -> bool:
+    """Whether the replaced member has not come back; also if it was removed already."""
+    return plan.start.state_of(retired(member)) is not MemberState.VOTING
+
+
+def other_changes(plan: Plan, member: str) -> Iterator[Refusal]:
+    """A replacement does not carry out what somebody else has changed in the cluster file, and
+    does not stop other members, even if they are back with old data."""
+    own = {member, retired(member)}
+    for each in plan.steps:
+        if not is_part_of_replacement(each, own):
+            yield Refusal(
+                f"{member} is not replaced, because other changes are due.",
+                f"They need this step: {each.step}.",
+                Remedy("Carry them out first:", Command("apply")),
+            )
+            return
+
+
+def is_part_of_replacement(each: PlannedStep, own: set[str]) -> bool:
+    """Steps that disturb no member, and those that change only the replaced one and its
+    successor."""
+    step = each.step
+    if Trait.PAUSES_MEMBER in step.traits:
+        return False
+    if step.traits & (Trait.HARMLESS | Trait.PART_OF_RENEWAL):
+        return True
+    moved = {name for name, _ in set(each.relies_on.states) ^ set(each.leaves.states)}
+    changed = moved | set(step.hosts)
+    return bool(changed) and changed <= own

@@ -1,0 +1,220 @@
+"""Repairs a cluster whose certificates have expired, or whose CA keys are lost.
+
+No member answers any more, so all of them stop, get new certificates, and start together. Their
+data is not changed. Another plan, once they answer, is for the programs that use the cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import takewhile
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import AuthorityBundle, Files
+from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.rotation import RotationPhase
+from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
+from etcdpilot.model.steps.steps import InstallBinaries, StartMembers, Step, StopMembers, WriteFiles
+from etcdpilot.planning.checks.adopted import is_untouched
+from etcdpilot.planning.checks.certificates import authority_names, operator_due
+from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_warnings
+from etcdpilot.planning.checks.files import all_changes
+from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+from etcdpilot.planning.checks.given import no_other_signer
+from etcdpilot.planning.checks.ownership import unseen_warnings
+from etcdpilot.planning.commands.restoring import answers
+from etcdpilot.planning.commands.rotation import LEAF, files_of_kind, just_rotated, none_of_ours
+from etcdpilot.planning.converge.consumers import consumer_warnings, updates_due
+from etcdpilot.planning.converge.services import newer_bundle
+
+DARK = "certificates are not valid any more"
+WITHOUT: OptOuts = {
+    "stopped majority": "Their certificates are not valid, or their CA is lost. They get a quorum "
+    "with new ones only if all start again."
+}
+
+
+def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
+    """`new_authority`: the old one has expired, or its key is lost."""
+    recorded = inputs.recorded
+    if recorded.is_between_clusters:
+        return certificates_for_restore(inputs, new_authority=new_authority)
+    ended = recorded.rotation is None and just_rotated(recorded, inputs.now)
+    if ended and inputs.observed.membership.quorum.holds:
+        return plan_of(inputs, updates_due(inputs), warnings=consumer_warnings(inputs))
+    standing = (
+        *data_refusals(inputs, formed=True, only_starting=inputs.observed.membership.quorum.holds),
+        *no_rescue_now(inputs, new_authority=new_authority),
+    )
+    if standing:
+        return plan_of(inputs, refusals=standing)
+    if needs_operator_first(inputs) and not new_authority:
+        steps: tuple[Step, ...] = (IssueOperatorCertificate(operator_due(inputs)),)
+    else:
+        steps = tuple(rescue_steps(inputs, new_authority=new_authority))
+    warnings = (
+        *unseen_warnings(inputs),
+        *lost_warnings(inputs),
+        *consumer_warnings(inputs),
+    )
+    return plan_of(inputs, steps, warnings=warnings, without=WITHOUT)
+
+
+def certificates_for_restore(inputs: PlanningInput, *, new_authority: bool) -> Plan:
+    """During a restore, a member may still have the data of the old cluster, so none is started.
+    The restore does that. A new CA is confirmed afterwards, because that needs running members."""
+    if standing := tuple(no_rescue_now(inputs, new_authority=new_authority)):
+        return plan_of(inputs, refusals=standing)
+    steps = takewhile(
+        lambda step: not isinstance(step, StartMembers) and not is_last_phase(step),
+        rescue_steps(inputs, new_authority=new_authority),
+    )
+    afterwards = Remedy(
+        "No member is started, because a restore is not finished. Continue it afterwards:",
+        Command("restore"),
+    )
+    if new_authority or is_under_way(inputs.recorded):
+        afterwards = Remedy(afterwards, "Then finish the rescue:", Command("pki rescue --new-ca"))
+    return plan_of(inputs, steps, warnings=(afterwards,), without=WITHOUT)
+
+
+def is_last_phase(step: Step) -> bool:
+    return isinstance(step, AdvanceCaRotation) and step.to is RotationPhase.DONE
+
+
+def needs_operator_first(inputs: PlanningInput) -> bool:
+    """If our own client certificate has expired or is missing, the members may be healthy. So it is
+    issued first, and nothing else is done."""
+    own, usable = inputs.recorded.operator, inputs.recorded.has_operator
+    expired = own is not None and own.not_after <= inputs.now
+    return (expired or not usable) and bool(operator_due(inputs))
+
+
+def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step]:
+    wanted, observed = inputs.wanted, inputs.observed
+    names, under_way = authority_names(wanted), is_under_way(inputs.recorded)
+    begins = new_authority and not under_way and not observed.membership.quorum.holds
+    files = every_file(inputs) if begins else files_due(inputs)
+    if begins:
+        yield AdvanceCaRotation(names, RotationPhase.RESCUING)
+    elif why := operator_due(inputs):
+        yield IssueOperatorCertificate(why)
+    running = [
+        name for name, host in observed.reachable.items() if name in wanted.names and host.runs
+    ]
+    if stopping := tuple(name for name in running if name in files or newer_bundle(inputs, name)):
+        yield StopMembers(stopping, because=DARK)
+    if adopted := tuple(name for name in files if is_untouched(wanted, observed.reachable[name])):
+        yield InstallBinaries(adopted, str(wanted.version))
+    if files:
+        yield WriteFiles(tuple(files.items()), because=DARK)
+    lost = lost_data(inputs)
+    silent = tuple(
+        name
+        for name in observed.reachable
+        if name in wanted.names and name not in lost and not answers(name, observed)
+    )
+    if silent:
+        yield StartMembers(silent)
+    if begins or under_way:
+        yield AdvanceCaRotation(names, RotationPhase.DONE)
+    if observed.membership.quorum.holds:  # otherwise programs could not work again yet
+        yield from updates_due(inputs)
+
+
+def every_file(inputs: PlanningInput) -> Files:
+    """All files with certificates. An adopted member that does not use those of etcdpilot yet gets
+    everything that it needs for them."""
+    return {
+        name: inputs.files[name]
+        if is_untouched(inputs.wanted, host)
+        else files_of_kind(inputs, name, AuthorityBundle, *LEAF)
+        for name, host in inputs.observed.reachable.items()
+        if name in inputs.wanted.names
+    }
+
+
+def files_due(inputs: PlanningInput) -> Files:
+    return all_changes(inputs, every_file(inputs))
+
+
+def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Refusal]:
+    wanted, observed, recorded = inputs.wanted, inputs.observed, inputs.recorded
+    if not wanted.issues_certificates:
+        yield none_of_ours(wanted)
+        return
+    if new_authority and (refusal := no_other_signer(wanted, recorded)):
+        yield refusal
+    if not recorded.formed:
+        yield Refusal(
+            f"No cluster {wanted.name} was found that could be rescued.",
+            "It was not created with this state directory, and its token could not be read from the hosts either.",
+            Remedy(
+                "To create the cluster:",
+                Command("apply"),
+                "To import its state directory:",
+                Command("state import FILE"),
+            ),
+        )
+        return
+    yield from too_few_hosts(wanted, observed)
+    under_way = is_under_way(recorded)
+    if observed.membership.quorum.holds and not under_way and (files_due(inputs) or new_authority):
+        yield Refusal(
+            f"{wanted.name} is running, and a rescue would stop all members.",
+            f"{observed.membership.quorum.answering} of {observed.membership.quorum.voters} voters answer.",
+            Remedy(
+                "Renew certificates, or rotate authorities, without stopping the cluster:",
+                Command("pki renew"),
+                Command("pki rotate-ca"),
+            ),
+        )
+    if not new_authority and not under_way:
+        yield from no_authority_to_sign(inputs)
+
+
+def too_few_hosts(wanted: ClusterSpec, observed: Observation) -> Iterator[Refusal]:
+    """A majority must start now. The others get their files from the next `apply`."""
+    there = sum(name in observed.reachable for name in wanted.names)
+    needed = len(wanted.members) // 2 + 1
+    if there < needed:
+        who, why = next(iter(observed.unreachable.items()))
+        yield Refusal(
+            f"{there} of {len(wanted.members)} hosts can be reached, and {needed} are needed.",
+            f"{who}: {why}",
+            "Start more hosts, then run this again. Nothing was changed.",
+            "I18",
+        )
+
+
+def no_authority_to_sign(inputs: PlanningInput) -> Iterator[Refusal]:
+    for name in authority_names(inputs.wanted):
+        kept = inputs.recorded.authority(name)
+        if kept is None:
+            yield Refusal(
+                f"The key of {name} is not in the state directory.",
+                "Without it, no certificate can be signed that the members trust.",
+                Remedy(
+                    "Import it from the machine where the cluster was created:",
+                    Command("state import FILE"),
+                    "If it is lost, create a new authority. Every client then needs a new certificate and the new "
+                    "ca.crt:",
+                    Command("pki rescue --new-ca"),
+                ),
+            )
+        elif kept.facts.not_after <= inputs.now:
+            yield Refusal(
+                f"{name} expired on {kept.facts.not_after:%Y-%m-%d %H:%M} UTC.",
+                "Certificates that it signs are rejected.",
+                Remedy(
+                    "Create a new authority. Every client then needs a new certificate and the new ca.crt:",
+                    Command("pki rescue --new-ca"),
+                ),
+            )
+
+
+def is_under_way(recorded: RecordedState) -> bool:
+    return recorded.rotation is not None and recorded.rotation.phase is RotationPhase.RESCUING

@@ -1,0 +1,391 @@
+"""Renews certificates, and rotates their authorities.
+
+A rotation has three phases, and the cluster works in each of them: trust both authorities, sign
+with the new one, trust only the new one. etcd reads authorities when it starts, so the first and
+the last phase restart the members. It reads its own certificates for every handshake, so the second
+phase needs no restart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from etcdpilot import planning
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey
+from etcdpilot.model.state.recorded_state import IssuedClient, RecordedState
+from etcdpilot.model.state.rotation import RotationPhase
+from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
+from etcdpilot.model.steps.consumer_steps import (
+    RenewClients,
+    UpdateConsumer,
+)
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import (
+    SaveSnapshot,
+    Step,
+    WriteFiles,
+)
+from etcdpilot.planning.checks.adopted import is_as_found, not_taken_over
+from etcdpilot.planning.checks.certificates import authority_names, authority_steps
+from etcdpilot.planning.checks.files import all_changes
+from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, plan_of
+from etcdpilot.planning.checks.given import no_other_signer
+from etcdpilot.planning.checks.lifetimes import (
+    ABOUT_TO_EXPIRE,
+    renewals_first,
+    untrusted_refusals,
+)
+from etcdpilot.planning.checks.ownership import unreachable_refusals
+from etcdpilot.planning.converge.changing import last_successor
+from etcdpilot.planning.converge.consumers import (
+    stranded_consumers,
+    unreachable_consumers,
+    updates_due,
+    updates_of_phase,
+)
+from etcdpilot.planning.converge.services import rolling_steps
+from etcdpilot.rendering.certificate_files import (
+    client_authority,
+)
+
+ASKED = "it was requested"
+LEAF = (LeafCertificate, LeafKey)
+ONE_ROTATION = timedelta(days=1)
+FRESH = timedelta(hours=1)
+# Between two phases, clients can be updated: they must trust both authorities before the new one
+# signs, and have certificates of the new one before the old one is removed.
+Clients = tuple[IssuedClient, ...]
+
+# For each phase: the clients that it locks out, and the phase to stop at.
+CLIENTS_FOLLOW = {
+    RotationPhase.ISSUING: ("that do not trust the new authority", "trusted"),
+    RotationPhase.RETIRING: ("with a certificate of the old authority", "issued"),
+}
+
+
+# ---- renewal ----
+
+
+def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
+    """Renew all certificates of the members, of etcdpilot, and of `clients`, without restarts."""
+    wanted = inputs.wanted
+    rest = planning.plan(inputs)
+    if rest.refusals:
+        return rest
+    recorded = replace(inputs.recorded, rotation=None)
+    if refusal := other_change_refusal(rest, wanted, recorded) or as_found_refusal(inputs):
+        return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
+    leaves = {member.name: files_of_kind(inputs, member.name, *LEAF) for member in wanted.members}
+    steps: tuple[Step, ...] = (
+        IssueOperatorCertificate(ASKED),
+        WriteFiles(tuple(leaves.items()), because=ASKED),
+        *updates_of_phase(inputs, leaves=True, because=ASKED),
+        *renewals(clients),
+    )
+    return planned(inputs, steps)
+
+
+def as_found_refusal(inputs: PlanningInput) -> Refusal | None:
+    """Members of an adopted cluster do not read the files of etcdpilot before their first
+    restart."""
+    for name, host in inputs.observed.reachable.items():
+        if name in inputs.wanted.names and is_as_found(inputs.wanted, host):
+            return not_taken_over(name, "This member still uses the certificates that it had.")
+    return None
+
+
+def renewals(clients: Clients) -> Iterator[RenewClients]:
+    if clients:
+        yield RenewClients(tuple((client.name, client.directory) for client in clients))
+
+
+def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
+    """Renew only certificates that are about to expire, without restarts. `clients`: those with
+    such certificates.
+
+    Other differences from the cluster file stay for `apply`. They do not prevent a renewal, and
+    neither does a member that is down.
+    """
+    if not inputs.wanted.issues_certificates:
+        return plan_of(inputs, without=NOTHING_TO_DO)
+    if reasons := tuple(untrusted_refusals(inputs)):
+        return plan_of(inputs, refusals=reasons)
+    leaves = {name: files_of_kind(inputs, name, *LEAF) for name in inputs.files}
+    changes = all_changes(inputs, leaves)
+    renewed, _ = renewals_first(changes, inputs)
+    steps: list[Step] = [each for each in authority_steps(inputs) if is_of_certificates(each)]
+    if renewed:
+        steps.append(WriteFiles(tuple(renewed.items()), because=ABOUT_TO_EXPIRE))
+    steps += program_renewals(inputs)
+    steps += renewals(clients)
+    return plan_of(inputs, steps)
+
+
+def program_renewals(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
+    """Only new certificates, and the rest of an interrupted update. New settings wait for
+    `apply`, which knows when they are safe."""
+    for update in updates_due(inputs):
+        if leaves := leaves_of(update.files):
+            because = "its certificate is about to expire"
+            yield replace(update, files=leaves, urls=(), because=because)
+        elif not update.files and not update.urls:
+            yield update
+
+
+def leaves_of(files: tuple[FileSpec, ...]) -> tuple[FileSpec, ...]:
+    return tuple(file for file in files if isinstance(file.content, LEAF))
+
+
+def other_change_refusal(
+    rest: Plan, wanted: ClusterSpec, recorded: RecordedState
+) -> Refusal | None:
+    """Refused if there are other changes in the cluster file, which the user may not expect."""
+    if not wanted.issues_certificates:
+        return none_of_ours(wanted)
+    expected = is_of_certificates if recorded.rotation is None else may_belong_to_phase
+    others = [each.step for each in rest.steps if not expected(each.step)]
+    if not others:
+        return None
+    return Refusal(
+        f"{wanted.name} does not match its cluster file.",
+        f"Another change must be applied first: {others[0]}.",
+        Remedy(
+            "To see the changes and apply them:",
+            Command("apply"),
+            "If all certificates have expired:",
+            Command("pki rescue"),
+        ),
+    )
+
+
+def is_of_certificates(step: Step) -> bool:
+    if isinstance(step, WriteFiles):
+        return all(leaves_of(files) == files for _, files in step.files)
+    return Trait.PART_OF_RENEWAL in step.traits
+
+
+def may_belong_to_phase(step: Step) -> bool:
+    """Whether the step may be the rest of an interrupted phase."""
+    return bool(step.traits & (Trait.PART_OF_ROTATION | Trait.PART_OF_RENEWAL))
+
+
+def none_of_ours(wanted: ClusterSpec) -> Refusal:
+    if not wanted.encrypted:
+        return Refusal(
+            f"{wanted.name} has no certificates.",
+            "tls.mode is off.",
+            Remedy("Set tls.mode to mutual in the cluster file, then run:", Command("apply")),
+        )
+    return Refusal(
+        f"The certificates of {wanted.name} are not issued by etcdpilot.",
+        "The cluster file contains their paths.",
+        Remedy("Replace these files, then run:", Command("apply")),
+    )
+
+
+# ---- rotation ----
+
+
+def rotation_plan(
+    inputs: PlanningInput,
+    until: RotationPhase = RotationPhase.DONE,
+    clients: Clients = (),
+    *,
+    again: bool = False,
+    allow_client_lockout: bool = False,
+) -> Plan:
+    """The remaining steps of the rotation up to the phase `until`. `clients`: those whose
+    certificates can be renewed on this machine, with the authority of the present one.
+
+    Refused if a client still has a certificate of the old authority when that is removed, unless
+    `allow_client_lockout`.
+
+    If a rotation has just ended, there are no steps unless another one is requested explicitly,
+    because the user may repeat a command that was interrupted at its end.
+    """
+    wanted, recorded, now = inputs.wanted, inputs.recorded, inputs.now
+    rest = planning.plan(inputs)
+    if rest.refusals:
+        return rest
+    if recorded.rotation is None and just_rotated(recorded, now) and not again:
+        return plan_of(inputs, warnings=[rotated_words(recorded)])
+    if refusal := other_change_refusal(rest, wanted, recorded) or no_rotation_now(inputs):
+        return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
+    steps = tuple(each.step for each in rest.steps)
+    known = {(each.name, each.directory): each for each in (*recorded.clients, *clients)}
+    old = clients_of_old_authority(wanted, recorded, tuple(known.values()), now)
+    renewable = tuple(client for client in clients if client in old)
+    if signs_new(recorded):
+        steps = (*steps, *renewals(renewable))  # the rest of this phase
+    steps = (*steps, *later_phases(inputs, steps, until, renewable))
+    found = planned(inputs, steps)
+    found = replace(
+        found,
+        refusals=(*found.refusals, *unreachable_consumers(inputs), *stranded_consumers(inputs)),
+    )
+    if allow_client_lockout or not drops_old_authority(found):
+        return found
+    if not old:
+        return found
+    refusal = lockout_refusal(old, can_renew=signs_new(recorded))
+    return replace(found, refusals=(*found.refusals, refusal))
+
+
+def signs_new(recorded: RecordedState) -> bool:
+    """Whether a rotation has reached the phase in which the new authority signs."""
+    return recorded.rotation is not None and recorded.rotation.phase.signs_new
+
+
+def just_rotated(recorded: RecordedState, now: datetime) -> bool:
+    return recorded.rotated is not None and now - recorded.rotated < ONE_ROTATION
+
+
+def rotated_words(recorded: RecordedState) -> Advice:
+    assert recorded.rotated is not None
+    return (
+        f"The authorities were replaced at {recorded.rotated:%Y-%m-%d %H:%M} UTC. To replace them again, run: "
+        + Command("pki rotate-ca --again")
+    )
+
+
+def no_rotation_now(inputs: PlanningInput) -> Refusal | None:
+    wanted, recorded = inputs.wanted, inputs.recorded
+    if refusal := no_other_signer(wanted, recorded):
+        return refusal
+    if not isinstance(inputs.observed.etcd.members, Known):
+        return Refusal(
+            f"The authorities of {wanted.name} cannot be rotated: no member answers.",
+            "A rotation restarts one member after the other, and checks each of them.",
+            Remedy(
+                "Start the cluster first. If its certificates have expired:", Command("pki rescue")
+            ),
+            "I2",
+        )
+    for refusal in unreachable_refusals(wanted.names, inputs.observed, can_replace=True):
+        return refusal
+    if refusal := as_found_refusal(inputs):
+        return refusal
+    return None
+
+
+def later_phases(
+    inputs: PlanningInput, before: tuple[Step, ...], until: RotationPhase, clients: Clients
+) -> Iterator[Step]:
+    """The steps of later phases. The contents of their files do not exist yet, so they are not
+    compared."""
+    wanted, rotation = inputs.wanted, inputs.recorded.rotation
+    names = rotation.names if rotation else authority_names(wanted)
+    done = rotation.phase.place if rotation else -1
+    inputs = replace(inputs, handed_to=last_successor(before))
+
+    def begins(phase: RotationPhase) -> bool:
+        return done < phase.place <= until.place
+
+    if begins(RotationPhase.TRUSTING):
+        if not has_backup(inputs):
+            yield SaveSnapshot(because="the certificate authorities change")
+        yield AdvanceCaRotation(names, RotationPhase.TRUSTING)
+        rolled = tuple(roll(inputs, "it must trust both authorities"))
+        yield from rolled
+        yield from updates_of_phase(inputs, leaves=False, because="it must trust both authorities")
+        inputs = replace(inputs, handed_to=last_successor(rolled) or inputs.handed_to)
+    if begins(RotationPhase.ISSUING):
+        yield AdvanceCaRotation(names, RotationPhase.ISSUING)
+        leaves = {
+            member.name: files_of_kind(inputs, member.name, *LEAF) for member in wanted.members
+        }
+        because = "a new authority signs its certificate"
+        yield WriteFiles(tuple(leaves.items()), because="a new authority signs their certificates")
+        yield from updates_of_phase(inputs, leaves=True, because=because)
+        yield from renewals(clients)
+    if begins(RotationPhase.RETIRING):
+        yield AdvanceCaRotation(names, RotationPhase.RETIRING)
+        because = "it must trust only the new authority"
+        yield from roll(inputs, because)
+        yield from updates_of_phase(inputs, leaves=False, because=because)
+    if begins(RotationPhase.DONE):
+        yield AdvanceCaRotation(names, RotationPhase.DONE)
+
+
+def drops_old_authority(plan: Plan) -> bool:
+    steps = (each.step for each in plan.steps)
+    return any(
+        isinstance(step, AdvanceCaRotation) and step.to is RotationPhase.RETIRING for step in steps
+    )
+
+
+def clients_of_old_authority(
+    wanted: ClusterSpec, recorded: RecordedState, clients: Clients, now: datetime
+) -> Clients:
+    """Those of `clients` whose certificate is still valid, but was signed by the old authority."""
+    valid = tuple(client for client in clients if datetime.fromisoformat(client.not_after) > now)
+    signer = recorded.authority(client_authority(wanted))
+    if signer is None or not signs_new(recorded):
+        return valid
+    return tuple(
+        client for client in valid if client.authority_key_id != (signer.facts.subject_key_id or "")
+    )
+
+
+def lockout_refusal(clients: tuple[IssuedClient, ...], *, can_renew: bool) -> Refusal:
+    """`can_renew`: the new authority signs already."""
+    first = Remedy("Let the new authority sign first:", Command("pki rotate-ca --until issued"))
+    names = listed(tuple(dict.fromkeys(client.name for client in clients)))
+    return Refusal(
+        f"The old certificate authority is still needed by {names}.",
+        "Their newest certificates were signed by it. Once it is removed, every member rejects these clients. Until then "
+        "members accept certificates of both authorities. There is no time limit.",
+        Remedy(
+            "" if can_renew else first,
+            "Give each of them a new certificate, and restart programs that read certificates only when they "
+            "start:",
+            *(client.renewal for client in clients),
+            "Then continue:",
+            Command("pki rotate-ca"),
+            "If these clients are no longer used, or may lose access:",
+            Command("pki rotate-ca --allow-client-lockout", again=True),
+        ),
+    )
+
+
+def has_backup(inputs: PlanningInput) -> bool:
+    """Whether there is a backup of the last hour."""
+    taken = inputs.recorded.backed_up
+    return taken is not None and inputs.now - taken < FRESH
+
+
+def roll(inputs: PlanningInput, because: str) -> Iterator[Step]:
+    names = [member.name for member in inputs.wanted.members]
+    files = {name: files_of_kind(inputs, name, AuthorityBundle) for name in names}
+    return rolling_steps(inputs, files, dict.fromkeys(files, because))
+
+
+def files_of_kind(inputs: PlanningInput, name: str, *kinds: type) -> tuple[FileSpec, ...]:
+    return tuple(file for file in inputs.files[name] if isinstance(file.content, kinds))
+
+
+# ---- the plan ----
+
+
+def planned(inputs: PlanningInput, steps: tuple[Step, ...]) -> Plan:
+    found = plan_of(inputs, steps)
+    return replace(found, warnings=tuple(words_for_clients(found)))
+
+
+def words_for_clients(found: Plan) -> Iterator[Advice]:
+    for number, step in enumerate((each.step for each in found.steps), 1):
+        # Before the first step, the question asks for it.
+        if isinstance(step, AdvanceCaRotation) and step.to in CLIENTS_FOLLOW and number > 1:
+            clients, until = CLIENTS_FOLLOW[step.to]
+            stop = Command("pki rotate-ca --until {}", until)
+            yield (
+                f"After step {number}, clients {clients} cannot connect. To update clients first:\n      "
+                + stop
+            )

@@ -1,0 +1,249 @@
+"""Plans defragmentation, and the repair of a full database (alarm NOSPACE).
+
+A member does not answer while it is defragmented. So this is done one at a time, the leader last
+and after it has handed over, and not while another member is down, joining or behind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.state.membership import LAGGING, MemberState
+from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.steps.space_steps import (
+    CompactHistory,
+    DefragmentMember,
+    DisarmNoSpace,
+    ProveWrite,
+)
+from etcdpilot.model.steps.steps import SaveSnapshot, Step
+from etcdpilot.planning.checks import proof
+from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, OptOuts, plan_of
+from etcdpilot.planning.converge.members import hand_over, leader_last
+
+MIB = 2**20
+ALARM = "of the alarm NOSPACE"  # follows `because`
+# etcd writes the new database next to the old one, and then replaces it.
+ROOM_FACTOR = 1.1
+ROOM_LEFT = 64 * MIB  # the log preallocates its files
+
+
+@dataclass(frozen=True, slots=True)
+class Worth:
+    """How much free space in a database justifies defragmentation; both values must be reached.
+
+    `share`: of the database's size, from 0 to 1. `bytes`: the free space.
+    """
+
+    share: float = 0.45
+    bytes: int = 100 * MIB
+
+
+def defrag_plan(
+    inputs: PlanningInput,
+    worth: Worth,
+    only: frozenset[str] = frozenset(),
+    done: frozenset[str] = frozenset(),
+) -> Plan:
+    """All members with enough free space, or those in `only`, except those that are `done`."""
+    statuses = statuses_of(inputs.observed)
+    asked = (only or frozenset(statuses)) - done
+    reasons = {
+        name: because(status)
+        for name, status in statuses.items()
+        if name in asked and is_worth_it(status, worth)
+    }
+    return judged(inputs, defrag_steps(inputs, reasons), list(reasons))
+
+
+def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0, *, prove: bool = True) -> Plan:
+    """Without the alarm, only check the cluster, if `prove`. `up_to`: the last revision that a
+    saved plan compacts."""
+    alarms = [each for each in inputs.observed.etcd.alarms if each.type is AlarmType.NOSPACE]
+    if not alarms and not prove:
+        return plan_of(inputs, without=NO_HOST_CHANGES)
+    if not alarms:
+        return judged(inputs, [ProveWrite()], [])
+    names = {entry.id: name for name, entry in inputs.entries.items()}
+    raised = tuple(sorted({names.get(each.member_id, as_hex(each.member_id)) for each in alarms}))
+    return judged(
+        inputs, nospace_steps(inputs, raised, keep, up_to), list(statuses_of(inputs.observed))
+    )
+
+
+def nospace_steps(
+    inputs: PlanningInput, raised: tuple[str, ...], keep: int, up_to: int
+) -> Iterator[Step]:
+    """The backup comes first, because the compaction deletes old revisions. The alarm is disarmed
+    last, because a write without free space would raise it again."""
+    statuses = statuses_of(inputs.observed)
+    revision = safe_revision(statuses, keep)
+    if up_to:
+        revision = min(revision, up_to)
+    yield SaveSnapshot("the next step deletes old revisions" if revision > 1 else ALARM)
+    if revision > 1:
+        yield CompactHistory(
+            revision,
+            f"{ALARM}; the last {keep} revisions are kept for clients that still read them",
+        )
+    yield from defrag_steps(inputs, dict.fromkeys(statuses, ALARM))
+    yield DisarmNoSpace(raised)
+    yield ProveWrite()
+
+
+def safe_revision(statuses: dict[str, MemberStatus], keep: int) -> int:
+    """The revision of the slowest member, minus `keep` for clients that are a little behind.
+
+    Compacting at the present revision would cancel every watch that has not received the last
+    change.
+    """
+    return min((status.revision for status in statuses.values()), default=0) - keep
+
+
+def defrag_steps(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator[Step]:
+    for name in leader_last(reasons, inputs):
+        yield from hand_over(name, inputs)
+        yield DefragmentMember(name, reasons[name])
+
+
+def statuses_of(observed: Observation) -> dict[str, MemberStatus]:
+    return {
+        name: status.value for name, status in observed.etcd.statuses if isinstance(status, Known)
+    }
+
+
+def is_worth_it(status: MemberStatus, worth: Worth) -> bool:
+    free = free_bytes(status)
+    return free >= worth.bytes and free >= worth.share * status.db_size
+
+
+def free_bytes(status: MemberStatus) -> int:
+    return max(0, status.db_size - status.db_size_in_use)
+
+
+def because(status: MemberStatus) -> str:
+    free, size = free_bytes(status), max(1, status.db_size)
+    if size < MIB:
+        return "it was requested"
+    return f"{free / MIB:.1f} of {size / MIB:.1f} MiB in its database are free ({100 * free // size} %)"
+
+
+def judged(inputs: PlanningInput, steps: Iterable[Step], defragmented: list[str]) -> Plan:
+    observed = inputs.observed
+    if defragmented:
+        refusals = [*ill_health(observed), *no_room(observed, defragmented)]
+    else:
+        refusals = list(no_quorum(observed))
+    without: OptOuts = NO_HOST_CHANGES
+    if refusals:
+        without = {**without, "quorum": "The plan is refused, and the proof would repeat why."}
+    return plan_of(inputs, steps, refusals, warnings(observed, defragmented), without=without)
+
+
+def no_quorum(observed: Observation) -> Iterator[Refusal]:
+    quorum = observed.membership.quorum
+    if not quorum.holds:
+        yield Refusal(
+            "There is no quorum, so nothing can be written.",
+            f"{proof.short_of(quorum)}.",
+            proof.START_FIRST,
+            "I2",
+        )
+
+
+def ill_health(observed: Observation) -> Iterator[Refusal]:
+    """Refused if the cluster could not continue without one member."""
+    wait = Remedy("To see which member differs, and what to do:", Command("doctor --compare-data"))
+    yield from no_quorum(observed)
+    down = [name for name, state in observed.membership.states if state is MemberState.DOWN]
+    if down:
+        yield Refusal(
+            "Members are not defragmented while another member is down.",
+            f"{', '.join(down)} does not answer.",
+            Remedy(
+                proof.START_FIRST,
+                "If its machine is gone for good, remove the member:",
+                Command("member remove {}", plain_name(down[0])),
+            ),
+            "I4",
+        )
+    entries = observed.etcd.members.value if isinstance(observed.etcd.members, Known) else ()
+    if learners := [entry for entry in entries if entry.is_learner]:
+        names = ", ".join(sorted(observed.membership.learners))
+        remove = Command("ctl -- member remove {}", as_hex(learners[0].id))
+        remedy = Remedy(
+            "Promote it first:", Command("apply"), "If that is not possible, remove it:", remove
+        )
+        if observed.etcd.alarms:  # then no member can be promoted
+            remedy = Remedy("Remove it, and add it again afterwards:", remove)
+        yield Refusal(
+            "Members are not defragmented while the cluster has a learner.",
+            f"{names} is still a learner. Defragmenting at the same time has corrupted data in the past.",
+            remedy,
+            "I23",
+        )
+    if any(alarm.type is AlarmType.CORRUPT for alarm in observed.etcd.alarms):
+        yield Refusal(
+            "Nothing is changed while the alarm CORRUPT is raised.",
+            "The members have different data.",
+            wait,
+            "I22",
+        )
+    yield from lagging(observed)
+
+
+def lagging(observed: Observation) -> Iterator[Refusal]:
+    applied = {name: status.raft_applied_index for name, status in statuses_of(observed).items()}
+    slow = [name for name, index in applied.items() if max(applied.values()) - index > LAGGING]
+    if slow:
+        yield Refusal(
+            "Members are not defragmented while another member catches up.",
+            f"{', '.join(slow)} is more than {LAGGING} entries behind.",
+            "Wait until it has caught up, and run this again.",
+            "I23",
+        )
+
+
+def no_room(observed: Observation, names: list[str]) -> Iterator[Refusal]:
+    for name in names:
+        status, host = observed.etcd.status(name), observed.host(name)
+        if not isinstance(status, Known) or not isinstance(host, Known):
+            continue
+        needed = int(status.value.db_size_in_use * ROOM_FACTOR) + ROOM_LEFT
+        if host.value.machine.free_bytes < needed:
+            yield Refusal(
+                f"The disk of {name} has no room for a second copy of the database.",
+                f"{host.value.machine.free_bytes // MIB} MiB are free there, {needed // MIB} MiB are needed.",
+                f"Free space on {name}, and run this again.",
+            )
+
+
+def warnings(observed: Observation, names: list[str]) -> Iterator[str]:
+    """About releases with known bugs during a defragmentation."""
+    old = sorted(
+        {
+            status.version
+            for name, status in statuses_of(observed).items()
+            if name in names and is_risky(status)
+        }
+    )
+    if old:
+        yield (
+            f"etcd {', '.join(old)} can corrupt the data of a member that crashes or receives a snapshot while it is "
+            "defragmented; fixed in 3.4.38, 3.5.23 and 3.6.5"
+        )
+
+
+def is_risky(status: MemberStatus) -> bool:
+    version = Version.parse(status.version)
+    mended = {(3, 4): Version(3, 4, 38), (3, 5): Version(3, 5, 23), (3, 6): Version(3, 6, 5)}
+    first = mended.get(version.line)
+    return first is not None and version < first

@@ -1,0 +1,406 @@
+"""Decides which members join, leave and move, and in which order.
+
+The steps depend only on the present state, not on an earlier plan. So after an interruption, a new
+plan continues.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import MemberRole, retired, role_of
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.steps.member_steps import (
+    AddLearner,
+    MoveLeader,
+    ProbePeer,
+    PromoteLearner,
+    RemoveMember,
+    StartLearner,
+)
+from etcdpilot.model.steps.steps import (
+    DisableService,
+    EnableServices,
+    InstallBinaries,
+    SaveSnapshot,
+    Step,
+    WriteFiles,
+)
+from etcdpilot.planning.checks.data import set_aside
+from etcdpilot.planning.checks.files import differing
+from etcdpilot.planning.checks.last_runs import last_run_of
+from etcdpilot.planning.checks.ownership import runs_for_another
+from etcdpilot.planning.converge.destroying import free_hosts, is_ours, is_started
+from etcdpilot.platforms.belonging import is_a_strangers
+from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.member_files import wanted_files
+from etcdpilot.rendering.options import InitialCluster
+
+PeerUrls = dict[str, tuple[str, ...]]
+
+
+def membership_steps(inputs: PlanningInput, prepared: Sequence[Step] = ()) -> Iterator[Step]:
+    """Stopped members and learners leave first. Then each new member replaces one that leaves.
+
+    A stopped voter still counts: with 2 of 3 running, adding a member first would need 3 of 4 for
+    the next change. A healthy voter leaves only after its replacement votes, and before the next
+    member joins. So the cluster never has more than one additional member.
+
+    A member joins with the release that the cluster file names. `prepared` makes the cluster ready
+    for that release, and comes before the first member that is started with it.
+    """
+    for name, why in learners_to_add_again(inputs).items():
+        yield RemoveMember(name, as_hex(inputs.entries[name].id), because=why)
+        inputs = replace(inputs, observed=without_member(name, inputs))
+    peers: PeerUrls = {name: entry.peer_urls for name, entry in inputs.entries.items()}
+    away = out_of_reach(inputs)
+    first, last = leaving(inputs)
+    last = [name for name in last if not any(replaces(member, name, inputs) for member in away)]
+    for name in first:
+        yield from leave(name, inputs)
+        peers.pop(name, None)
+    joined: list[str] = []
+    voters = len(inputs.observed.membership.voters - set(first))
+    for member in in_joining_order(inputs.wanted.members, inputs.observed.membership):
+        if member in away:
+            continue
+        if last and voters > len(inputs.wanted.members):
+            gone = last.pop(0)
+            yield from leave(gone, inputs, joined)
+            peers.pop(gone, None)
+            voters -= 1
+        peers[member.name] = member.advertise_peer_urls
+        if inputs.observed.membership.state_of(member.name) is not MemberState.LEARNING:
+            yield from prepared
+            prepared = ()
+        yield from join(member, peers, inputs)
+        joined.append(member.name)
+        voters += 1
+    for name in last:
+        yield from leave(name, inputs, joined)
+
+
+def out_of_reach(inputs: PlanningInput) -> list[MemberSpec]:
+    """Members that are not in the cluster yet, and whose hosts cannot be reached. The others do not
+    wait for them: after a recovery, several hosts may be gone for good, and are replaced one by
+    one.
+
+    A member that was already added is waited for, because no other member restarts during that
+    time.
+    """
+    return [
+        member
+        for member in inputs.wanted.members
+        if inputs.observed.membership.state_of(member.name) is MemberState.ABSENT
+        and member.name in inputs.observed.unreachable
+    ]
+
+
+def replaces(member: MemberSpec, leaving: str, inputs: PlanningInput) -> bool:
+    """Whether the healthy member `leaving` stays until `member` votes.
+
+    That is the case for the member that it replaces. If that one has already stopped, the cluster
+    has lost a voter, so no other member leaves before the new one votes.
+    """
+    old = retired(member.name)
+    if inputs.observed.membership.state_of(old) is MemberState.VOTING:
+        return leaving == old
+    return role_of(leaving) is not MemberRole.RETIRED
+
+
+def learners_to_add_again(inputs: PlanningInput) -> dict[str, str]:
+    """Stopped learners that cannot continue, and why.
+
+    The leader knows how much data a learner had, and etcd exits if it has less. Its address cannot
+    be updated: older releases then list it as a voter, and never promote it (etcd#21694).
+    """
+    found = {}
+    for member in sorted(inputs.wanted.members, key=lambda each: each.name):
+        name, host = member.name, inputs.observed.reachable.get(member.name)
+        entry = inputs.entries.get(name)
+        is_added = inputs.observed.membership.state_of(name) is MemberState.ADDED
+        if not is_added or host is None or entry is None:
+            continue
+        # Only a member that has run before has a name in the list.
+        if entry.name and not has_own_data(name, host, inputs):
+            found[name] = "it has lost the data that it copied"
+        elif not entry.is_at(member.advertise_peer_urls):
+            found[name] = "its address has changed before it could vote"
+    return found
+
+
+def has_own_data(name: str, host: HostObservation, inputs: PlanningInput) -> bool:
+    """False also if the data is that of a removed member, in whose place somebody has added this
+    one."""
+    entry = inputs.entries.get(name)
+    own = ("", as_hex(entry.id)) if entry else ("",)
+    return host.data.has_member and host.data.member_id in own
+
+
+def without_member(name: str, inputs: PlanningInput) -> Observation:
+    """The expected state after this member was removed."""
+    observed, gone = inputs.observed, inputs.entries[name]
+    assert isinstance(observed.etcd.members, Known)
+    left = Known(tuple(entry for entry in observed.etcd.members.value if entry != gone))
+    membership = observed.membership.with_state(name, MemberState.ABSENT)
+    return replace(observed, etcd=replace(observed.etcd, members=left), membership=membership)
+
+
+def leaving(inputs: PlanningInput) -> tuple[list[str], list[str]]:
+    """Members that leave before others join, and those that leave afterwards.
+
+    Learners and stopped members leave first, and also a healthy one if its replacement needs the
+    same host, which the user has confirmed.
+    """
+    observed = inputs.observed.membership
+    # The leader last, because then there is more often a member that can take over.
+    unwanted = leader_last(observed.names - inputs.wanted.names, inputs)
+    in_the_way = {
+        retired(member.name)
+        for member in inputs.wanted.members
+        if replaces_on_same_host(member, inputs)
+    }
+    healthy = [
+        name
+        for name in unwanted
+        if observed.state_of(name) is MemberState.VOTING and name not in in_the_way
+    ]
+    return [name for name in unwanted if name not in healthy], healthy
+
+
+def replaces_on_same_host(member: MemberSpec, inputs: PlanningInput) -> bool:
+    """Whether a member needs the host on which the one that it replaces still runs."""
+    if not member.retire:
+        return False
+    host = inputs.observed.reachable.get(member.name)
+    if host is not None and host.runs and host.data.member_id == member.retire:
+        return True
+    return all(machine.name != retired(member.name) for machine in inputs.wanted.former)
+
+
+def in_joining_order(members: Sequence[MemberSpec], observed: Membership) -> list[MemberSpec]:
+    """Members that do not vote yet. Learners first, because etcd allows one at a time."""
+    far = {MemberState.LEARNING: 0, MemberState.ADDED: 1, MemberState.ABSENT: 2}
+    joining = [member for member in members if observed.state_of(member.name) in far]
+    return sorted(joining, key=lambda member: (far[observed.state_of(member.name)], member.name))
+
+
+def join(member: MemberSpec, peers: PeerUrls, inputs: PlanningInput) -> Iterator[Step]:
+    """The remaining steps until a member votes."""
+    state = inputs.observed.membership.state_of(member.name)
+    host = inputs.observed.reachable.get(member.name)
+    readied = (
+        tuple(prepare(member, peers, host, state, inputs))
+        if state is not MemberState.LEARNING
+        else ()
+    )
+    yield from readied
+    disabled = not (host and host.is_enabled) or any(
+        isinstance(each, DisableService) for each in readied
+    )
+    if state is MemberState.ABSENT:
+        if voters := peers_when_joining(member, peers, inputs):
+            yield ProbePeer(member.name, member.advertise_peer_urls, voters)
+        yield AddLearner(member.name, member.advertise_peer_urls)
+    if state is not MemberState.LEARNING:
+        if inputs.wanted.abilities.starts_at_boot and disabled:
+            yield EnableServices((member.name,))
+        yield StartLearner(member.name)
+    yield PromoteLearner(member.name)
+
+
+def peers_when_joining(
+    member: MemberSpec, peers: PeerUrls, inputs: PlanningInput
+) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Its peers when it joins: the present voters, and members that join before it."""
+    observed = inputs.observed.membership
+    ours = {each.name for each in (*inputs.wanted.members, *inputs.wanted.former)} - {member.name}
+    there = (name for name in sorted(peers) if name in ours)
+    return tuple(
+        (name, peers[name])
+        for name in there
+        if observed.state_of(name) in (MemberState.VOTING, MemberState.ABSENT)
+    )
+
+
+def prepare(
+    member: MemberSpec,
+    peers: PeerUrls,
+    host: HostObservation | None,
+    state: MemberState,
+    inputs: PlanningInput,
+) -> Iterator[Step]:
+    """Prepare its host before it is added: rename old data, install etcd, and write the files."""
+    if host is None:
+        return  # the plan refuses steps on hosts that cannot be reached
+    absent = state is MemberState.ABSENT
+    if host.data.has_member and (absent or not has_own_data(member.name, host, inputs)):
+        why = "a new member takes its place"
+        if host.is_up:
+            yield DisableService(member.name, because=why)
+        yield set_aside(inputs.wanted, member.name, why)
+    elif (
+        host.data.has_member
+        and (before := last_run_of(inputs, member.name))
+        and inputs.wanted.version not in (None, before.release)
+    ):
+        change = f"from {before.release} to {inputs.wanted.version}"
+        yield SaveSnapshot(because=f"{member.name} goes {change}")
+    if needs_binary(inputs.wanted, host):
+        yield InstallBinaries((member.name,), str(inputs.wanted.version))
+    files = differing(joining_files(member, peers, inputs), host, inputs.recorded, inputs.now)
+    if files:
+        yield WriteFiles(((member.name, files),), because=f"{member.name} joins")
+
+
+def joining_files(
+    member: MemberSpec, peers: PeerUrls, inputs: PlanningInput
+) -> tuple[FileSpec, ...]:
+    """Without a member ID in the marker, because it is not known yet. So the guard lets the member
+    start without data."""
+    ids = tuple(pair for pair in inputs.recorded.member_ids if pair[0] != member.name)
+    initial = InitialCluster("existing", inputs.recorded.token, tuple(sorted(peers.items())))
+    recorded = replace(inputs.recorded, member_ids=ids)
+    return wanted_files(inputs.wanted, member, recorded, initial=initial)
+
+
+def needs_binary(wanted: ClusterSpec, host: HostObservation) -> bool:
+    return (
+        wanted.abilities.installs_binaries
+        and wanted.version is not None
+        and not host.has_installed(wanted.version)
+    )
+
+
+def leave(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Iterator[Step]:
+    """Remove a member from the list. If its host can be reached, also stop its service and rename
+    its data.
+
+    `joined`: new members that vote by then.
+    """
+    entry = inputs.entries.get(name)
+    # If no member answers, the list is the recorded one, and `proof.py` refuses the removal.
+    member_id = as_hex(entry.id) if entry else dict(inputs.recorded.member_ids).get(name, "")
+    yield from hand_over(name, inputs, joined)
+    why = (
+        "another member replaces it"
+        if name not in plain_names(inputs)
+        else "it is no longer in the cluster file"
+    )
+    yield RemoveMember(name, member_id, because=why)
+    yield from clear(name, inputs)
+
+
+def clear(name: str, inputs: PlanningInput) -> Iterator[Step]:
+    """Stop and disable the service: systemd would start a removed member again and again."""
+    host = inputs.observed.reachable.get(name)
+    if (
+        host is None
+        or name in inputs.wanted.names
+        or is_used_again(name, host, inputs.wanted, inputs.recorded)
+    ):
+        return
+    why = f"{name} was removed"
+    if is_started(inputs.wanted, host):
+        yield DisableService(name, because=why)
+    if host.data.has_member:
+        yield set_aside(inputs.wanted, name, why)
+    machine = inputs.wanted.machine(name)
+    if is_left_behind(machine, host, inputs):
+        yield free_hosts(inputs, [machine])
+
+
+def is_used_again(
+    name: str, host: HostObservation, wanted: ClusterSpec, recorded: RecordedState
+) -> bool:
+    """Whether the service and the data belong to another member of the cluster file, which may be
+    the same one with a new name, or to another cluster."""
+    machine = wanted.machine(name)
+    if any(platform_of(wanted).is_same_place(machine, member) for member in wanted.members):
+        return True
+    if isinstance(host.marker, Known) and is_a_strangers(host.marker.value, recorded):
+        return True
+    return runs_for_another(wanted, machine, host, recorded)
+
+
+def is_left_behind(machine: MemberSpec, host: HostObservation, inputs: PlanningInput) -> bool:
+    """Whether the host still has files of this member that no other member needs."""
+    if not platform_of(inputs.wanted).needs_freeing(machine):
+        return False
+    return is_ours(inputs.wanted, machine, host, inputs.recorded)
+
+
+def leftovers(inputs: PlanningInput) -> Iterator[Step]:
+    """Clean up hosts of members that an interrupted run has removed."""
+    members = {as_hex(entry.id) for entry in inputs.entries.values()}
+    for member in inputs.wanted.former:
+        host = inputs.observed.reachable.get(member.name)
+        if (
+            host is None
+            or member.name in inputs.observed.membership.names
+            or host.data.member_id in members
+        ):
+            continue
+        if has_leftovers(member, inputs):
+            yield from clear(member.name, inputs)
+
+
+def has_leftovers(member: MemberSpec, inputs: PlanningInput) -> bool:
+    host = inputs.observed.reachable.get(member.name)
+    if host is None:
+        return False
+    started = is_started(inputs.wanted, host)
+    return started or host.data.has_member or is_left_behind(member, host, inputs)
+
+
+def plain_names(inputs: PlanningInput) -> frozenset[str]:
+    return frozenset(name for name in inputs.entries if role_of(name) is not MemberRole.RETIRED)
+
+
+def leads(name: str, inputs: PlanningInput) -> bool:
+    if inputs.handed_to:
+        return name == inputs.handed_to
+    entry = inputs.entries.get(name)
+    return entry is not None and any(
+        isinstance(status, Known) and status.value.leader == entry.id
+        for _, status in inputs.observed.etcd.statuses
+    )
+
+
+def successor(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> str | None:
+    """The member that takes over from a leader: one that stays and votes.
+
+    A member that will leave takes over only if there is no other, for example because its
+    replacement cannot join yet.
+    """
+    down = [each for each, state in inputs.observed.membership.states if state is MemberState.DOWN]
+    started = [each for each in down if each in inputs.observed.reachable]
+    away = out_of_reach(inputs)
+    names = {member.name for member in away}
+    now = [each for each in voting(inputs.observed) if each != name]
+    by_then = [each for each in (*now, *joined, *started) if each != name and each not in names]
+    staying = [each for each in by_then if each in inputs.wanted.names]
+    waiting = [each for each in now if any(replaces(member, each, inputs) for member in away)]
+    return next(iter((*staying, *waiting)), None)
+
+
+def leader_last(names: Iterable[str], inputs: PlanningInput) -> list[str]:
+    return sorted(names, key=lambda name: (leads(name, inputs), name))
+
+
+def hand_over(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Iterator[MoveLeader]:
+    """If it leads, another member takes over first. Otherwise writes would wait for an election."""
+    if leads(name, inputs) and (to := successor(name, inputs, joined)):
+        yield MoveLeader(name, to)
+
+
+def voting(observed: Observation) -> list[str]:
+    return [name for name, state in observed.membership.states if state is MemberState.VOTING]

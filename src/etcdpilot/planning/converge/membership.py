@@ -1,0 +1,308 @@
+"""Refuses changes of members that are not clear or not possible."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import retired
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.data import lost_data, once_others_run
+from etcdpilot.planning.checks.ownership import foreign_cluster_refusals
+from etcdpilot.planning.converge.members import (
+    out_of_reach,
+    replaces_on_same_host,
+)
+from etcdpilot.planning.converge.services import leaving_but_needed
+from etcdpilot.platforms.choosing import platform_of
+
+# a healthy member may be removed before its replacement has joined
+REDUCED_REDUNDANCY = "reduced-redundancy"
+ABSENT = "absent"  # members that are to join may be out of reach although nothing else is to do
+
+
+def membership_refusals(inputs: PlanningInput, waived: frozenset[str]) -> Iterator[Refusal]:
+    yield from duplicate_name_refusals(inputs)
+    yield from removal_refusals(inputs)
+    yield from foreign_cluster_refusals(inputs)
+    yield from unknown_member_refusals(inputs)
+    yield from moved_member_refusals(inputs)
+    yield from occupied_host_refusals(inputs)
+    yield from stopped_cluster_refusals(inputs)
+    yield from only_voter_refusals(inputs)
+    yield from loopback_refusals(inputs)
+    if REDUCED_REDUNDANCY not in waived:
+        yield from same_host_refusals(inputs)
+
+
+def client_urls(inputs: PlanningInput) -> set[str]:
+    """Those of the running cluster; empty if no member answers."""
+    return {url for entry in inputs.entries.values() for url in entry.client_urls}
+
+
+def changes_client_urls(inputs: PlanningInput, steps: tuple[Step, ...]) -> bool:
+    known = client_urls(inputs)
+    wanted = {url for member in inputs.wanted.members for url in member.advertise_client_urls}
+    return bool(steps and known) and known != wanted
+
+
+def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:
+    """About programs that have a list of the client URLs."""
+    if changes_client_urls(inputs, steps):
+        others = " that are not listed under `consumers`" if inputs.wanted.consumers else ""
+        yield f"The client URLs change. Programs{others} need the new ones: " + Command("env")
+    known = client_urls(inputs)
+    for step in steps:
+        if isinstance(step, StartLearner) and known & set(
+            inputs.wanted.member(step.member).advertise_client_urls
+        ):
+            yield (
+                f"Clients already use the address of {step.member}. While it copies the data, it rejects their requests "
+                "(rpc not supported for learner). They must then use another member."
+            )
+
+
+def removal_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[str]:
+    """If the host of a removed member cannot be reached, its service is still enabled there."""
+    for step in steps:
+        if isinstance(step, RemoveMember) and step.member in inputs.observed.unreachable:
+            yield (
+                f"etcdpilot cannot stop the etcd of {step.member}, because its host cannot be reached. When the "
+                f"host is back, {mention('doctor')} says how to free it."
+            )
+
+
+def removal_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Without a quorum, no member can be removed. The members start first, even those that
+    leave."""
+    gone = sorted(inputs.observed.membership.names - inputs.wanted.names)
+    lost = lost_data(inputs)
+    stopped = inputs.recorded.formed and not isinstance(inputs.observed.etcd.members, Known)
+    if gone and stopped and not once_others_run(lost, inputs.observed).holds:
+        yield Refusal(
+            f"{', '.join(gone)} cannot be removed, because the cluster has no quorum.",
+            "A majority of the members must agree to the removal, but too few of them can be started.",
+            Remedy(
+                "Start the hosts that cannot be reached, then the members:",
+                Command("up"),
+                "If the cluster does not start, and the other members are gone for good:",
+                Command("recover quorum"),
+            ),
+            "I2",
+        )
+
+
+def unreachable_joiner_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """The only remaining change is to add members whose hosts cannot be reached."""
+    for member in out_of_reach(inputs):
+        yield Refusal(
+            f"{member.name} cannot join the cluster, because its host cannot be reached.",
+            inputs.observed.unreachable[member.name],
+            Remedy(
+                "Start the host, or correct its address in the cluster file, and run this again. If the machine is "
+                "gone for good, replace or remove the member:",
+                Command("member replace {} --host HOST", member.name),
+                Command("member remove {}", member.name),
+            ),
+            "I18",
+        )
+
+
+def duplicate_name_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """The cluster file gives a member the name of another one that is still in the cluster."""
+    if not isinstance(inputs.observed.etcd.members, Known):
+        return
+    roster = inputs.wanted.roster
+    called = Counter(roster.name_of(entry) for entry in inputs.observed.etcd.members.value)
+    for name in sorted(name for name, times in called.items() if times > 1):
+        ids = [
+            as_hex(entry.id)
+            for entry in inputs.observed.etcd.members.value
+            if roster.name_of(entry) == name
+        ]
+        yield Refusal(
+            f"Two members would be called {name}.",
+            f"The members {' and '.join(ids)} are in the cluster. One has this name, and the cluster file "
+            "gives the name to the other.",
+            "Restore the old names in the cluster file. If you want to give a member the name of another one, remove "
+            "the other one from the cluster first, and rename the member afterwards.",
+            "I1",
+        )
+
+
+def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Members that etcdpilot did not add are never removed without asking."""
+    ours = {*inputs.wanted.names, *(machine.name for machine in inputs.wanted.former)}
+    ours |= {retired(name) for name in inputs.wanted.names}
+    ids = set(dict(inputs.recorded.member_ids).values())
+    for name, entry in inputs.entries.items():
+        if name not in ours and as_hex(entry.id) not in ids:
+            yield Refusal(
+                f"{name} is a member of the cluster, but etcdpilot did not add it.",
+                f"Its ID is {as_hex(entry.id)}, its peer URL {', '.join(entry.peer_urls)}; it is neither in the "
+                "cluster file nor in the state directory.",
+                Remedy(
+                    "To keep it, add it to the cluster file with this peer URL. To remove it:",
+                    Command("ctl -- member remove {}", as_hex(entry.id)),
+                ),
+                "I24",
+            )
+
+
+def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """A member runs on another host than the cluster file says."""
+    for member in inputs.wanted.members:
+        host = inputs.observed.reachable.get(member.name)
+        if (
+            host is None
+            or inputs.observed.membership.state_of(member.name) is not MemberState.VOTING
+        ):
+            continue
+        if not host.runs and not host.data.has_member and not host.data.exists:
+            place = platform_of(inputs.wanted).data_place(member)
+            yield Refusal(
+                f"{member.name} runs on another host than {member.host}, which the cluster file names.",
+                f"{member.host} has no data of it. To move a member to another host, either copy its data there, "
+                "or replace the member with a new one.",
+                Remedy(
+                    "To replace it, restore its old host in the cluster file, then run:",
+                    Command("member replace {} --host {}", member.name, member.host),
+                    f"To move it, stop it, copy {place} to the new host, and run this again.",
+                ),
+                "I7",
+                members=(member.name,),
+            )
+
+
+def occupied_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """A new member needs the host on which another one still votes."""
+    observed = inputs.observed.membership
+    for member in inputs.wanted.members:
+        if observed.state_of(member.name) is not MemberState.ABSENT:
+            continue
+        for old in sorted(members_on_same_host(member, inputs) - {retired(member.name)}):
+            yield Refusal(
+                f"{member.name} cannot join on {member.host} while {old} is a member there.",
+                "Both would use the same service or the same data directory.",
+                Remedy(
+                    f"Remove {member.name} from the cluster file until {old} is removed. To remove it:",
+                    Command("apply --remove {}", old),
+                    f"If {member.name} is only a new name for {old}, keep its peer URL as it was.",
+                ),
+                "I2",
+            )
+
+
+def members_on_same_host(member: MemberSpec, inputs: PlanningInput) -> frozenset[str]:
+    """Members that run on the host of `member`, according to an earlier cluster file and to the
+    data."""
+    former, host = inputs.wanted.former, inputs.observed.reachable.get(member.name)
+    places = {old.name for old in former if platform_of(inputs.wanted).is_same_place(old, member)}
+    data = host.data.member_id if host is not None else ""
+    owners = {name for name, entry in inputs.entries.items() if as_hex(entry.id) == data}
+    return frozenset(places & inputs.observed.membership.names | owners)
+
+
+def stopped_cluster_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """A stopped cluster may need the member that will be replaced, so it must start first."""
+    lost = lost_data(inputs)
+    needed = leaving_but_needed(inputs, lost, ())
+    for member in inputs.wanted.members:
+        if retired(member.name) in inputs.observed.membership.names and member.name in needed:
+            yield Refusal(
+                f"{member.name} cannot be replaced now: the cluster is down, and cannot start without it.",
+                "A majority of the members must agree to every change of members, and this member still has its data.",
+                Remedy("Start the cluster first:", Command("up")),
+                "I2",
+                members=(member.name,),
+            )
+
+
+def only_voter_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """The only voter cannot leave before the one that replaces it has joined."""
+    for member in inputs.wanted.members:
+        only = inputs.observed.membership.voters == {retired(member.name)}
+        if only and replaces_on_same_host(member, inputs):
+            needs_host = inputs.wanted.abilities.needs_host
+            yield Refusal(
+                f"{member.name} is the only voter, so it cannot be replaced on the same host.",
+                "It would have to leave before the new one can start there, and all data would be lost.",
+                Remedy(
+                    "Add another member first:",
+                    Command("member add NAME").plus("HOST" if needs_host else ""),
+                ),
+                "I2",
+            )
+
+
+def loopback_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """A cluster with one member may have begun on the loopback address, as in a quick start."""
+    members = inputs.wanted.members
+    if (
+        not inputs.wanted.abilities.has_separate_machines
+        or len({each.host for each in members}) == 1
+    ):
+        return
+    for member in members:
+        if all(MemberUrl.parse(url).is_loopback for url in member.advertise_peer_urls):
+            yield Refusal(
+                f"Members on other hosts cannot reach {member.name} at {member.advertise_peer_urls[0]}.",
+                "This address is valid only on its own host.",
+                Remedy(
+                    "Give it another address first:",
+                    Command("member update {} {}", member.name, member.host),
+                ),
+            )
+
+
+def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """A running member that is replaced on its own host must leave before the new one joins."""
+    observed = inputs.observed.membership
+    if len(observed.voters) == 1:
+        return
+    for member in inputs.wanted.members:
+        old = retired(member.name)
+        if observed.state_of(old) is not MemberState.VOTING or not replaces_on_same_host(
+            member, inputs
+        ):
+            continue
+        if observed.quorum.answering < observed.quorum.voters:
+            yield Refusal(
+                f"{member.name} is running, and cannot be replaced on the same host while another member is down.",
+                f"{observed.quorum.answering} of {observed.quorum.voters} voters answer, and one less would answer meanwhile.",
+                Remedy(
+                    f"Keep {member.name} for now: remove `retire` from its entry in the cluster file, then run:",
+                    Command("apply"),
+                ),
+                "I3",
+            )
+        else:
+            elsewhere: Advice = Remedy(
+                "Replace it on another host:",
+                Command("member replace {} --host HOST", member.name),
+                "Or accept",
+            )
+            if not inputs.wanted.abilities.needs_host:
+                elsewhere = "Accept"
+            yield Refusal(
+                f"{member.name} is running. Replacing it on the same host lowers the fault tolerance for a while.",
+                f"It must leave before the new one can start there. The other {len(observed.voters) - 1} voters tolerate "
+                f"{max(0, (len(observed.voters) - 2) // 2)} failures meanwhile.",
+                Remedy(
+                    elsewhere + " the lower fault tolerance:",
+                    Command(
+                        "member replace {} --allow-reduced-redundancy", member.name, again=True
+                    ),
+                    "To keep the member, change nothing. If its entry in the cluster file contains `retire`, remove "
+                    "that.",
+                ),
+                "I3",
+            )

@@ -1,0 +1,107 @@
+"""Stops members that are back with the data from before a restore or a recovery.
+
+They stop before any other step, because they may have a quorum of their own. Then their data is
+renamed. For the rest of the plan their hosts are empty: those in the cluster file join as new
+members, and the others are freed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import DataObservation, HostObservation
+from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.steps.steps import DisableService, Step
+from etcdpilot.planning.checks.data import set_aside
+from etcdpilot.planning.converge.destroying import is_started
+from etcdpilot.planning.converge.members import is_used_again
+from etcdpilot.platforms.choosing import platform_of
+
+
+def returned_names(inputs: PlanningInput) -> tuple[str, ...]:
+    """Without voters of this cluster whose hosts have gone back to such data: they have lost their
+    own data, and must be replaced."""
+    wanted, recorded = inputs.wanted, inputs.recorded
+    return tuple(
+        name
+        for name, host in inputs.observed.reachable.items()
+        if host.data.cluster_id in recorded.former_ids
+        and inputs.observed.membership.state_of(name) in (MemberState.ABSENT, MemberState.ADDED)
+        and (name in wanted.names or not is_used_again(name, host, wanted, recorded))
+    )
+
+
+def set_aside_steps(inputs: PlanningInput) -> Iterator[Step]:
+    names = returned_names(inputs)
+    for name in names:
+        if is_started(inputs.wanted, inputs.observed.reachable[name]):
+            yield DisableService(name, because=f"it belongs to the cluster {BEFORE}")
+    for name in names:
+        yield set_aside(inputs.wanted, name, f"it is {BEFORE}")
+
+
+def once_set_aside(inputs: PlanningInput) -> PlanningInput:
+    """The expected state after `set_aside_steps`."""
+    names = returned_names(inputs)
+    if not names:
+        return inputs
+    hosts = tuple(
+        (name, Known(emptied(host.value)) if name in names and isinstance(host, Known) else host)
+        for name, host in inputs.observed.hosts
+    )
+    return replace(inputs, observed=replace(inputs.observed, hosts=hosts))
+
+
+def emptied(host: HostObservation) -> HostObservation:
+    data = DataObservation(exists=False, has_member=False, foreign=False, last_index=0)
+    return replace(host.once_stopped(), data=data)
+
+
+def returned_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """An adopted member may run without a service."""
+    for name in returned_names(inputs):
+        if pid := platform_of(inputs.wanted).started_by_hand(inputs.observed.reachable[name]):
+            yield Refusal(
+                f"{name} runs with the data {BEFORE}, and etcdpilot cannot stop it.",
+                "It was started by hand, not by systemd.",
+                Remedy(
+                    f"Stop it on {inputs.wanted.machine(name).host}, then run this again:",
+                    Command.shell("kill {}", pid),
+                ),
+                "I1",
+                members=(name,),
+            )
+
+
+def returned_warnings(inputs: PlanningInput) -> Iterator[str]:
+    if names := returned_names(inputs):
+        yield (
+            f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE}. Writes that the old "
+            f"cluster has accepted since then are not in {inputs.wanted.name}. They are only in the data that is "
+            "renamed, which stays on the hosts."
+        )
+
+
+def with_way_to_stop_returned(plan: Plan, inputs: PlanningInput) -> Plan:
+    """If the plan is refused for another reason, the old cluster must not run on until then."""
+    if not plan.refusals:
+        return plan
+    first, *others = plan.refusals
+    first = replace(first, remedy=Remedy(first.remedy, *ways_to_stop(inputs)))
+    return replace(plan, refusals=(first, *others))
+
+
+def ways_to_stop(inputs: PlanningInput) -> Iterator[Advice]:
+    for name in returned_names(inputs):
+        machine, host = inputs.wanted.machine(name), inputs.observed.reachable[name]
+        if host.runs:
+            yield Remedy(
+                f"{name} runs with the data {BEFORE}. To stop it now, run on {machine.host}:",
+                platform_of(inputs.wanted).stop_command(machine, host),
+            )

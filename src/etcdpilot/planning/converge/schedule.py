@@ -1,0 +1,104 @@
+"""Plans timers on the hosts that take snapshots."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
+from etcdpilot.planning.checks.adopted import is_as_found, is_untouched, not_taken_over
+from etcdpilot.planning.checks.files import all_changes
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.platforms.interface import BackupTimer
+
+WHY = "members take backups on a schedule"
+
+
+def with_member_schedules(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]:
+    """The steps, and those that keep the timers on all members, once `backup schedule --on-members`
+    has installed them.
+
+    Last, because new members have etcdctl and their certificates by then.
+    """
+    wanted, hosts = inputs.wanted, inputs.observed.reachable
+    if not inputs.recorded.members_back_up:
+        return tuple(steps)
+    timers = {
+        name: timer
+        for name, timer in timers_of(wanted).items()
+        if name in hosts
+        and not wanted.member(name).is_static_pod
+        and not is_as_found(wanted, hosts[name])
+    }
+    kept = list(steps)
+    if changes := all_changes(inputs, {name: timer.files for name, timer in timers.items()}):
+        kept.append(WriteFiles(tuple(changes.items()), because=WHY))
+    stopped = {name: timer for name, timer in timers.items() if not hosts[name].file(timer.link)}
+    kept += [StartTimers(names, timer) for timer, names in by_name(stopped)]
+    return tuple(kept)
+
+
+def schedule_plan(inputs: PlanningInput, *, access_control: bool) -> Plan:
+    """Always starts the timers, because starting a running one changes nothing.
+
+    `access_control`: whether etcd's auth is enabled, so that only its users may take snapshots.
+    """
+    wanted = inputs.wanted
+    timers = timers_of(wanted)
+    files = {name: timer.files for name, timer in timers.items()}
+    steps: list[Step] = [StartTimers(names, timer) for timer, names in by_name(timers)]
+    if changes := all_changes(inputs, files):
+        steps.insert(0, WriteFiles(tuple(changes.items()), because=WHY))
+    refusals = [
+        not_taken_over(name, "Its backups need programs and certificates that etcdpilot installs.")
+        for name, host in inputs.observed.reachable.items()
+        if is_untouched(wanted, host)
+    ]
+    if access_control:
+        refusals += access_refusals(wanted)
+    return plan_of(inputs, steps, refusals)
+
+
+def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
+    """The timers use the members' own certificates, which do not belong to a user of etcd."""
+    if wanted.tls.has_client_file:
+        return
+    here = Remedy("Let this machine take the backups:", Command("backup schedule"))
+    if wanted.issues_certificates:
+        here = Remedy(
+            "Put a client certificate for root on the hosts: write `client-file: client` below `tls` in the "
+            "cluster file. Then run:",
+            Command("apply"),
+            Command("backup schedule --on-members"),
+            "Or let this machine take the backups:",
+            Command("backup schedule"),
+        )
+    yield Refusal(
+        "The members are not allowed to take snapshots.",
+        "etcd's access control is on, and only a user with the role root may take snapshots.",
+        here,
+    )
+
+
+def unschedule_plan(inputs: PlanningInput) -> Plan:
+    """Only stops the timers. Their snapshots and files stay."""
+    return plan_of(
+        inputs, [StopTimers(names, timer) for timer, names in by_name(timers_of(inputs.wanted))]
+    )
+
+
+def timers_of(wanted: ClusterSpec) -> dict[str, BackupTimer]:
+    platform = platform_of(wanted)
+    return {each.name: timer for each in wanted.members if (timer := platform.backup_timer(each))}
+
+
+def by_name(timers: dict[str, BackupTimer]) -> list[tuple[str, tuple[str, ...]]]:
+    """Each timer's name, and the members that have it."""
+    found: dict[str, tuple[str, ...]] = {}
+    for member, timer in timers.items():
+        found[timer.name] = (*found.get(timer.name, ()), member)
+    return list(found.items())

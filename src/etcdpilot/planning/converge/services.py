@@ -1,0 +1,231 @@
+"""Decides which services start or restart, and in which order."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Absent, Known
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import AuthorityBundle, Files, FileSpec, ProvidedFile
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.steps.adoption_steps import MoveIntoService
+from etcdpilot.model.steps.member_steps import UpdateMember
+from etcdpilot.model.steps.steps import (
+    EnableServices,
+    InstallBinaries,
+    MoveData,
+    RestartMember,
+    StartMembers,
+    Step,
+    WriteFiles,
+)
+from etcdpilot.planning.checks.adopted import comparable, is_as_found
+from etcdpilot.planning.checks.data import (
+    can_start,
+    data_elsewhere,
+    host_name,
+    lost_data,
+    once_others_run,
+)
+from etcdpilot.planning.converge.members import hand_over, leader_last, needs_binary
+from etcdpilot.platforms.choosing import platform_of
+from etcdpilot.rendering.options import initial_cluster, member_options
+from etcdpilot.rendering.running import options_that_differ
+
+
+def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
+    """Start all members that do not answer together, because none gets ready alone.
+
+    This includes members that run but do not answer: starting them again changes nothing, but the
+    step waits for them. A member that has lost its data never starts.
+    """
+    lost = lost_data(inputs)
+    silent = tuple(
+        member.name
+        for member in inputs.wanted.members
+        if is_silent(member, inputs.observed) and member.name not in lost
+    )
+    needed = leaving_but_needed(inputs, lost, silent)
+    if silent or needed:
+        yield StartMembers((*silent, *needed))
+
+
+def leaving_but_needed(
+    inputs: PlanningInput, lost: Collection[str], started: tuple[str, ...]
+) -> tuple[str, ...]:
+    """Stopped members that will leave, but are needed for a majority to agree to it."""
+    observed = inputs.observed
+    leaving = sorted(observed.membership.voters - inputs.wanted.names - set(lost))
+    if not leaving or once_others_run({*lost, *leaving}, observed).holds:
+        return ()
+    stopped = [
+        name
+        for name in leaving
+        if observed.membership.state_of(name) is MemberState.DOWN and can_start(name, observed)
+    ]
+    return tuple(host for name in stopped if (host := host_name(name, observed)) not in started)
+
+
+def is_silent(member: MemberSpec, observed: Observation) -> bool:
+    return (
+        member.name in observed.reachable
+        and observed.membership.state_of(member.name) is MemberState.DOWN
+    )
+
+
+def enable_steps(wanted: ClusterSpec, observed: Observation) -> Iterator[EnableServices]:
+    if not wanted.abilities.starts_at_boot:
+        return
+    disabled = tuple(
+        name
+        for name, host in observed.reachable.items()
+        if name in wanted.names
+        and not host.is_enabled
+        and is_voter_or_unknown(name, observed)
+        and not platform_of(wanted).started_by_hand(host)
+    )
+    if disabled:
+        yield EnableServices(disabled)
+
+
+def is_voter_or_unknown(name: str, observed: Observation) -> bool:
+    """New members are enabled when they join, except on a first start."""
+    return not isinstance(observed.etcd.members, Known) or name in observed.membership.voters
+
+
+def rolling_steps(inputs: PlanningInput, changes: Files, reasons: dict[str, str]) -> Iterator[Step]:
+    """Change and restart one member at a time, the leader last, after it has handed over.
+
+    If the leader restarted earlier, it would hand over to a member that restarts later, and clients
+    would wait for a new leader more than once. Files are written right before each restart. So if
+    one is wrong, members that crash meanwhile still have their old files.
+    """
+    elsewhere, names = data_elsewhere(inputs.wanted, inputs.observed), sorted(inputs.wanted.names)
+    for name in leader_last(reasons, inputs):
+        member, entry = inputs.wanted.member(name), inputs.entries.get(name)
+        host = inputs.observed.reachable[name]
+        installs = needs_binary(inputs.wanted, host) or is_as_found(inputs.wanted, host)
+        if installs and isinstance(host.binary, Absent):
+            # Before a unit names this program: the member may crash at any time.
+            yield InstallBinaries((name,), str(inputs.wanted.version))
+            installs = False
+        if entry is not None and not entry.is_at(member.advertise_peer_urls):
+            yield UpdateMember(name, as_hex(entry.id), member.advertise_peer_urls)
+        if name in elsewhere:  # moving the data stops it
+            yield from hand_over(name, inputs, names)
+            place = platform_of(inputs.wanted).data_place(member)
+            yield MoveData(name, elsewhere[name], place, because=reasons[name])
+        if files := changes.get(name):
+            yield WriteFiles(((name, files),), because=reasons[name])
+        if name not in elsewhere:
+            yield from hand_over(name, inputs, names)
+        if installs:
+            yield InstallBinaries((name,), str(inputs.wanted.version))
+        if pid := platform_of(inputs.wanted).started_by_hand(host):
+            yield MoveIntoService(name, pid, because=reasons[name])
+        elif name in elsewhere:
+            yield StartMembers((name,))
+        else:
+            yield RestartMember(name, because=reasons[name])
+
+
+def restarts_alone(
+    inputs: PlanningInput, reasons: dict[str, str], changes: Files
+) -> Iterator[Step]:
+    """Without other changes of the cluster file, such as another release, which need `apply`.
+
+    `changes`: files of members that still run as they were found, which they get at this restart.
+    """
+    for name in leader_last(reasons, inputs):
+        host = inputs.observed.reachable[name]
+        if name in changes:
+            yield from rolling_steps(inputs, changes, {name: reasons[name]})
+            continue
+        yield from hand_over(name, inputs, sorted(inputs.wanted.names))
+        pid = platform_of(inputs.wanted).started_by_hand(host)
+        if pid and not is_as_found(inputs.wanted, host):  # it has the files for its service already
+            yield MoveIntoService(name, pid, because=reasons[name])
+        else:
+            yield RestartMember(name, because=reasons[name])
+
+
+def reason_to_restart(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
+    """Why a running member must restart, as a text; empty if it need not.
+
+    The options of its process are compared, not its files: a file that was changed and restored
+    needs no restart, but a member that did not restart after a change does. `initial-*` and
+    `discovery*` are ignored.
+    """
+    wanted, host, status = (
+        inputs.wanted,
+        inputs.observed.reachable[name],
+        inputs.observed.etcd.status(name),
+    )
+    version = wanted.version
+    if platform_of(wanted).started_by_hand(host):
+        return "it was started by hand, and would not start again after a reboot"
+    if not host.runs:
+        return ""
+    if version is not None and isinstance(status, Known):  # else the running binary is its own
+        running = status.value.version
+        if Version.parse(running) != version:
+            return f"it runs etcd {running}, not {version}"
+    platform, as_found = platform_of(wanted), is_as_found(wanted, host)
+    if not as_found:
+        if not platform.has_reached_etcd(host):
+            return ""
+        if why := platform.outdated_binary(host):
+            return why
+    if differing := differing_options(inputs, name):
+        return f"{listed(differing)} {'changes' if len(differing) == 1 else 'change'}"
+    return "" if as_found else reason_in_files(inputs, name, changed)
+
+
+def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
+    """Files that are read only when the member starts."""
+    host = inputs.observed.reachable[name]
+    bundle = next((file for file in changed if is_authority(file)), None)
+    if bundle is None:
+        bundle = newer_bundle(inputs, name)
+    if bundle is not None:
+        return "its trusted authorities have changed"
+    return platform_of(inputs.wanted).outdated_service(inputs.wanted.member(name), host, changed)
+
+
+def differing_options(inputs: PlanningInput, name: str) -> tuple[str, ...]:
+    """Options that a restart would change."""
+    wanted, member = inputs.wanted, inputs.wanted.member(name)
+    options = member_options(wanted, member, initial_cluster(wanted, inputs.recorded))
+    host = inputs.observed.reachable[name]
+    running = platform_of(wanted).comparable_options(member, host, options)
+    if is_as_found(wanted, host):
+        options, running = comparable(wanted, options), comparable(wanted, running)
+    return options_that_differ(options, running, wanted.version)
+
+
+# The precision of the times of files and processes.
+SAME_MOMENT = 0.05
+
+
+def newer_bundle(inputs: PlanningInput, name: str) -> FileSpec | None:
+    """A file of authorities that is newer than the process, after an interruption before the
+    restart."""
+    host = inputs.observed.reachable[name]
+    if not host.started:
+        return None
+    for file in filter(is_authority, inputs.files[name]):
+        there = host.file(file.path)
+        if there and host.started + SAME_MOMENT < there.modified <= host.machine.clock:
+            return file
+    return None
+
+
+def is_authority(file: FileSpec) -> bool:
+    return isinstance(file.content, AuthorityBundle) or (
+        isinstance(file.content, ProvidedFile) and file.content.is_authority
+    )

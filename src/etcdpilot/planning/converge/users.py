@@ -1,0 +1,287 @@
+"""Decides how users and roles change, and where among the other steps.
+
+No listed program loses access in between: users and roles exist before a program gets its new
+login, old ones are removed after that, and authentication is enabled last.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed, quoted
+from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec
+from etcdpilot.model.spec.consumers import Program
+from etcdpilot.model.spec.users import (
+    ROOT,
+    AuthObservation,
+    AuthSpec,
+    Login,
+    RoleSpec,
+    operator_user,
+)
+from etcdpilot.model.steps.consumer_steps import UpdateConsumer
+from etcdpilot.model.steps.member_steps import UpdateMember
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.steps.user_steps import (
+    DisableAuthentication,
+    EnableAuthentication,
+    RemoveRole,
+    RemoveUser,
+    SaveRole,
+    SaveUser,
+    UserStep,
+)
+from etcdpilot.planning.converge.encryption import needs_tls_migration
+
+# etcd#21538
+WITHOUT_MEMBER_LIST = (Version(3, 4, 42), Version(3, 5, 28), Version(3, 6, 9))
+
+
+def present(inputs: PlanningInput) -> AuthObservation | None:
+    """None if the cluster file says nothing about users, or etcd could not be asked. A new cluster
+    has none."""
+    if inputs.wanted.auth is None:
+        return None
+    if not inputs.has_formed:
+        return AuthObservation()
+    return inputs.observed.users.value if isinstance(inputs.observed.users, Known) else None
+
+
+def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]:
+    """The steps, and those for users and roles."""
+    observed, auth = present(inputs), inputs.wanted.auth
+    if observed is None or auth is None:
+        return tuple(steps)
+    first: list[Step] = []
+    if observed.enabled and not auth.enabled:
+        first.append(DisableAuthentication())
+    first += role_changes(auth, observed)
+    last: list[Step] = []
+    for step in user_changes(inputs, auth, observed):
+        (last if ends_password(step) else first).append(step)
+    last += removals(inputs, auth, observed)
+    if auth.enabled and not (observed.enabled and observed.checked):
+        last.append(EnableAuthentication(tuple(each.title for each in inputs.wanted.consumers)))
+    to_http = changes_to_http(inputs)  # from its first restart on, a certificate is no login
+
+    def needs_users(step: Step) -> bool:
+        return isinstance(step, UpdateConsumer) or (to_http and is_part_of_restart(step))
+
+    place = next((place for place, step in enumerate(steps) if needs_users(step)), len(steps))
+    return (*steps[:place], *first, *steps[place:], *last)
+
+
+def changes_to_http(inputs: PlanningInput) -> bool:
+    return not inputs.wanted.encrypted and needs_tls_migration(inputs)
+
+
+def is_part_of_restart(step: Step) -> bool:
+    """The peer URL of a member changes right before its restart."""
+    return isinstance(step, UpdateMember) or Trait.PAUSES_MEMBER in step.traits
+
+
+def role_changes(auth: AuthSpec, observed: AuthObservation) -> Iterator[UserStep]:
+    there = {role.name: role for role in observed.roles}
+    for role in auth.roles:
+        before = there.get(role.name, RoleSpec(role.name, ()))
+        grants = tuple(grant for grant in role.grants if grant not in before.grants)
+        kept = {grant.keys for grant in role.grants}
+        # Another kind of access to the same keys replaces the one before.
+        revokes = tuple(grant for grant in before.grants if grant.keys not in kept)
+        if role.name not in there or grants or revokes:
+            ends = users_with(role.name, observed) if revokes else ()
+            yield SaveRole(role.name, role.name not in there, grants, revokes, ends)
+
+
+def user_changes(
+    inputs: PlanningInput, auth: AuthSpec, observed: AuthObservation
+) -> Iterator[SaveUser]:
+    there = dict(observed.users)
+    for user in (operator_user(inputs.wanted.encrypted), *auth.users):
+        before = there.get(user.name, ())
+        grants = tuple(role for role in user.roles if role not in before)
+        revokes = tuple(role for role in before if role not in user.roles)
+        new = user.name not in there
+        login = user.login if new or user.name in observed.logins_due else None
+        if new or login or grants or revokes:
+            yield SaveUser(user.name, new, login, grants, revokes)
+
+
+def ends_password(step: SaveUser) -> bool:
+    """Whether it does nothing else. Programs keep the password until they have a certificate."""
+    return step.login is Login.CERTIFICATE and not (step.new or step.grants or step.revokes)
+
+
+def removals(
+    inputs: PlanningInput, auth: AuthSpec, observed: AuthObservation
+) -> Iterator[UserStep]:
+    for name, _ in observed.users:
+        if name != ROOT and auth.user(name) is None:
+            yield RemoveUser(name, tuple(using(name, inputs, observed)))
+    kept = {role.name for role in auth.roles}
+    for role in observed.roles:
+        if role.name != ROOT and role.name not in kept:
+            yield RemoveRole(role.name, users_with(role.name, observed))
+
+
+def users_with(role: str, observed: AuthObservation) -> tuple[str, ...]:
+    return tuple(name for name, roles in observed.users if role in roles)
+
+
+def using(user: str, inputs: PlanningInput, observed: AuthObservation) -> Iterator[str]:
+    """Programs and certificates with which somebody logs in as this user."""
+    yield from dict(observed.programs).get(user, ())
+    for client in inputs.recorded.clients:
+        if client.common_name == user:
+            yield f"the certificate in {client.directory}"
+
+
+# What would lock somebody out
+
+
+def user_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
+    auth = inputs.wanted.auth
+    observed = present(inputs)
+    if auth is None or observed is None:
+        return
+    yield from unknown_user_refusals(auth, observed)
+    if not auth.enabled:
+        return
+    yield from operator_refusals(inputs, inputs.recorded.operator)
+    yield from member_backup_refusals(inputs)
+    yield from release_refusals(inputs.wanted)
+    if not any(isinstance(step, EnableAuthentication) for step in steps):
+        return
+    for title, found in inputs.observed.consumers:
+        if isinstance(found, Unknown):
+            yield Refusal(
+                f"{title} cannot be reached, so authentication is not enabled now.",
+                f"{found.why}\nWithout a user, etcd would reject it.",
+                found.remedy
+                or "Start its host. If the program is no longer used, remove it from `consumers` in the cluster file.",
+            )
+
+
+def unknown_user_refusals(auth: AuthSpec, observed: AuthObservation) -> Iterator[Refusal]:
+    """Users from before the section `auth` was written: somebody may depend on them."""
+    others = tuple(
+        name
+        for name, _ in observed.users
+        if name != ROOT and auth.user(name) is None and not observed.known
+    )
+    if others:
+        yield Refusal(
+            f"The cluster has users that the cluster file does not list: {listed(tuple(map(quoted, others)))}.",
+            "To manage users with `auth`, etcdpilot would remove them, and the programs that use them would lose access.",
+            Remedy(
+                "Add them to `auth` in the cluster file. To remove one that is not needed:",
+                removal(others),
+            ),
+        )
+
+
+def removal(others: Sequence[str]) -> Command:
+    """The etcdctl command that removes one of them. It names only plain users: one that is called
+    `--endpoints=…` would be an option of etcdctl."""
+    plain = next((name for name in others if PLAIN_NAME.fullmatch(name)), None)
+    return Command("ctl -- user delete {}", plain) if plain else Command("ctl -- user list")
+
+
+def operator_refusals(
+    inputs: PlanningInput, operator: CertificateFacts | None
+) -> Iterator[Refusal]:
+    if inputs.wanted.encrypted and operator is not None and operator.common_name != ROOT:
+        yield Refusal(
+            "With authentication, etcdpilot would lose its access to the cluster.",
+            f"Only the user root may manage a cluster. The client certificate is for {operator.common_name or 'no user'}.",
+            "Use a certificate with the common name root (tls.given.operator-cert).",
+        )
+
+
+def release_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
+    if wanted.version in WITHOUT_MEMBER_LIST:
+        yield Refusal(
+            f"Programs could not work with etcd {wanted.version} once authentication is enabled.",
+            "This release shows the member list only to root, and programs such as Patroni need it.",
+            Remedy("Upgrade to a newer release first:", Command("upgrade VERSION")),
+        )
+
+
+def member_backup_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """The backups that members take of themselves."""
+    wanted = inputs.wanted
+    asked = wanted.backup is not None and wanted.backup.on_members.scheduled
+    if (asked or inputs.recorded.members_back_up) and not wanted.tls.has_client_file:
+        remedy = "Remove `backup.on-members` from the cluster file, and run:"
+        if wanted.tls.issuer.installs_files:
+            remedy = f"Add `client-file: client` to `tls` in the cluster file. Or:\n{remedy}"
+        yield Refusal(
+            "With authentication, the members could not take their backups any more.",
+            "Only the user root may take a backup, and the members have no certificate for it.",
+            Remedy(f"{remedy}", Command("backup schedule --on-members --remove")),
+        )
+
+
+def password_warnings(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Advice]:
+    """etcd accepts only one password for each user."""
+    changed = tuple(
+        quoted(step.user)
+        for step in steps
+        if isinstance(step, SaveUser)
+        and step.login is Login.PASSWORD
+        and not step.new
+        and step.user != ROOT
+    )
+    if changed and changes_to_http(inputs):
+        yield Remedy(
+            f"Over http, clients cannot log in with a certificate. So the password of {listed(changed)} is set first, "
+            "before any member restarts. It is in `passwords/` in the state directory, unless the user has a `password-file`.",
+            "To prepare the clients, answer no. Set tls.mode back, give these users `login: password`, and run:",
+            Command("apply"),
+            "Their certificates keep working. When all clients have their passwords, turn TLS off again.",
+        )
+    elif changed:
+        yield (
+            f"The password of {listed(changed)} is set again. If it differs from the present one, programs cannot log in "
+            "until they have it. Those under `consumers` get it in this run, right after the change."
+        )
+
+
+def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advice]:
+    wanted = inputs.wanted
+    if wanted.auth is None:
+        return
+    if inputs.has_formed and isinstance(inputs.observed.users, Unknown):
+        yield f"Users and roles were not compared with the cluster file: {inputs.observed.users.why}."
+    if any(isinstance(step, EnableAuthentication) for step in steps):
+        if not wanted.encrypted:
+            yield "Without TLS, the passwords of users can be read on the network."
+        names = tuple(user.name for user in wanted.auth.users)
+        who = f"the users {listed((ROOT, *names))}" if names else "the user root"
+        yield f"From now on, only {who} can use the cluster. All other programs lose their access."
+    takes_access = any(Trait.TAKES_ACCESS in step.traits for step in steps)
+    if inputs.has_formed and wanted.auth.enabled and takes_access:
+        yield (
+            "Programs that lose their access still receive changes of the keys that they watch, because etcd "
+            "checks this only when a watch begins. To end these watches, run "
+            + Command("restart")
+            + " afterwards."
+        )
+    if wanted.auth.enabled:
+        yield from password_warnings(inputs, steps)
+    stopping = any(
+        isinstance(step, EnableAuthentication) or Trait.PAUSES_MEMBER in step.traits
+        for step in steps
+    )
+    programs = [each for each in wanted.consumers if each.program is Program.PATRONI]
+    if wanted.auth.enabled and stopping and not all(each.pauses for each in programs):
+        yield (
+            "Patroni may stop its primary for a while, because it does not log in to etcd again in time. "
+            "To prevent that, remove `pause: false` from the cluster file."
+        )
