@@ -108,9 +108,9 @@ class SimulatedMembers(Simulation):
     # ---- observations ----
 
     def plan(self) -> Plan:
-        from etcdpilot import planning
+        from etcdpilot.planning.commands.apply import plan as apply_plan
 
-        return planning.plan(self.inputs())
+        return apply_plan(self.inputs())
 
     def inputs(self) -> PlanningInput:
         """The input of the planner. Records the IDs of new members, as commands do."""

@@ -47,9 +47,11 @@ from etcdpilot.model.steps.steps import (
     WriteFiles,
 )
 from etcdpilot.pki.authority import issue, make_authority
-from etcdpilot.planning import plan, restart_plan, stop_plan
 from etcdpilot.planning.checks.adopted import comparable
+from etcdpilot.planning.commands.apply import plan
+from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.planning.commands.rescue import rescue_plan
+from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.rotation import renewal_plan, rotation_plan
 from etcdpilot.planning.converge.destroying import destroy_plan
 from etcdpilot.rendering.options import initial_cluster, member_options

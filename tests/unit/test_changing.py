@@ -17,7 +17,6 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from etcdpilot import planning
 from etcdpilot.applying.data import move
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.libs.identifiers import as_hex
@@ -35,6 +34,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import DataObservation
 from etcdpilot.model.steps.steps import MoveData, Step, WriteFiles
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.rendering.options import InitialCluster
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost
@@ -149,7 +149,7 @@ def built(case: Case) -> SimulatedCluster:
 
 
 def plan_of(site: SimulatedCluster) -> Plan:
-    return planning.plan(site.inputs())
+    return apply_plan(site.inputs())
 
 
 class Faults:
@@ -392,7 +392,7 @@ def test_during_an_alarm_no_member_is_added():
     raised = replace(
         observed, etcd=replace(observed.etcd, alarms=(Alarm(0x100, AlarmType.NOSPACE),))
     )
-    found = planning.plan(replace(site.inputs(), observed=raised))
+    found = apply_plan(replace(site.inputs(), observed=raised))
     assert [refusal.invariant for refusal in found.refusals] == ["I22"]
 
 
@@ -401,7 +401,7 @@ def test_another_cluster_at_the_address_of_a_member_stops_every_change():
         Case(("voting",) * 3 + ("absent",) * 2, (0, 1, 2, 3), frozenset(), BEFORE, (), False)
     )
     inputs = site.inputs()
-    found = planning.plan(replace(inputs, recorded=replace(inputs.recorded, cluster_id="feed")))
+    found = apply_plan(replace(inputs, recorded=replace(inputs.recorded, cluster_id="feed")))
     assert {refusal.invariant for refusal in found.refusals} == {"I1"} and not found.steps
 
 
@@ -428,7 +428,7 @@ def test_a_member_is_not_moved_to_a_host_without_its_data():
         )
     )
     hosts = tuple((name, empty if name == "etcd-1" else host) for name, host in observed.hosts)
-    found = planning.plan(replace(site.inputs(), observed=replace(observed, hosts=hosts)))
+    found = apply_plan(replace(site.inputs(), observed=replace(observed, hosts=hosts)))
     assert [each.invariant for each in found.refusals] == [
         "I7"
     ] and "runs on another host" in found.refusals[0].what

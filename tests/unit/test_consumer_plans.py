@@ -18,7 +18,9 @@ from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import RestartMember, StopAndDisable
-from etcdpilot.planning import plan, restart_plan, stop_plan
+from etcdpilot.planning.commands.apply import plan
+from etcdpilot.planning.commands.down import stop_plan
+from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.rotation import due_renewals_plan
 from etcdpilot.planning.commands.starting import start_plan
 from etcdpilot.planning.converge.consumers import unreachable_consumers, updates_due

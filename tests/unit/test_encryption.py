@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from etcdpilot import planning
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec.cluster import MemberSpec, TlsMode
 from etcdpilot.model.spec.files import Text
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
 from etcdpilot.model.steps.member_steps import RemoveMember, UpdateMember
 from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
+from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.converge.encryption import PeerScheme, peer_schemes, transitional_spec
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.running import environment_options
@@ -161,7 +161,7 @@ def test_a_change_to_https_is_refused_while_the_host_of_a_voter_is_unreachable()
     inputs = three(TlsMode.MUTUAL).inputs()
     hosts = dict(inputs.observed.hosts) | {"etcd-1": Unknown("There is no route to the host.")}
     observed = replace(inputs.observed, hosts=tuple(hosts.items()))
-    (refusal,) = planning.plan(replace(inputs, observed=observed)).refusals
+    (refusal,) = apply_plan(replace(inputs, observed=observed)).refusals
     assert "etcd-1 cannot be reached" in refusal.what
 
 

@@ -20,7 +20,7 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Marker, Observation
 from etcdpilot.model.steps.steps import DisableService, MoveDataAside
-from etcdpilot.planning import plan
+from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.recovering import quorum_refusals
 from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.workflows.machines import left_machines, note_machines, note_newcomers

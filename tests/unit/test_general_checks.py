@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from etcdpilot import planning
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
@@ -17,6 +16,8 @@ from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.model.steps.step_facts import HasReason
 from etcdpilot.model.steps.steps import FreeHosts, RemoveMember, RestartMember, Step
 from etcdpilot.planning.checks.general_checks import CHECKS, PREMISES, CheckName, plan_of
+from etcdpilot.planning.commands.down import stop_plan
+from etcdpilot.planning.commands.move_leader import move_leader_plan
 from etcdpilot.planning.commands.repairs import remove_learner_plan
 from etcdpilot.planning.commands.rescue import rescue_plan
 from etcdpilot.planning.commands.restoring import restore_plan
@@ -34,8 +35,8 @@ PLANNERS = {
     "apply": planning.plan,
     "restart": planning.restart_plan,
     "up": start_plan,
-    "down": lambda inputs: planning.stop_plan(inputs, "it was requested"),
-    "move-leader": lambda inputs: planning.move_leader_plan(inputs, None),
+    "down": lambda inputs: stop_plan(inputs, "it was requested"),
+    "move-leader": lambda inputs: move_leader_plan(inputs, None),
     "defrag": lambda inputs: defrag_plan(inputs, Worth(0, 0)),
     "nospace": lambda inputs: nospace_plan(inputs, 1000),
     "renew": renewal_plan,

@@ -23,7 +23,9 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.state.observation import DataObservation, InstalledEtcd, Observation, Process
 from etcdpilot.model.steps.steps import RenameData
-from etcdpilot.planning import plan, restart_plan, stop_plan
+from etcdpilot.planning.commands.apply import plan
+from etcdpilot.planning.commands.down import stop_plan
+from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.converge.destroying import destroy_plan
 from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.state.records import KEPT_DATA

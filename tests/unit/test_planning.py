@@ -30,10 +30,11 @@ from etcdpilot.model.steps.steps import (
     WriteFiles,
 )
 from etcdpilot.model.unreachable import NO_LEADER, SILENT
-from etcdpilot.planning import plan as planned
-from etcdpilot.planning import restart_plan, unfinished
 from etcdpilot.planning.checks import proof
 from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.commands.apply import plan as planned
+from etcdpilot.planning.commands.apply import unfinished
+from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.converge.membership import (
     client_warnings,
     loopback_refusals,

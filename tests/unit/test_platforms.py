@@ -17,7 +17,8 @@ from etcdpilot.model.steps.steps import (
     StartMembers,
     StopAndDisable,
 )
-from etcdpilot.planning import plan, stop_plan
+from etcdpilot.planning.commands.apply import plan
+from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.workflows.diagnose import with_log
 from tests.doubles.scenario import Scenario

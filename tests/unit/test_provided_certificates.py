@@ -27,7 +27,7 @@ from etcdpilot.model.state.observation import (
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.steps import StartMembers, WriteFiles
-from etcdpilot.planning import plan
+from etcdpilot.planning.commands.apply import plan
 from etcdpilot.rendering.certificate_files import certificate_files, wanted_requests
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.schedule import etcdctl

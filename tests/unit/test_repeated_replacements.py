@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot import planning
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.status import Status
 from etcdpilot.observing.status import status_of
+from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.commands.repairs import other_changes
 from etcdpilot.planning.commands.starting import is_housekeeping
 from etcdpilot.planning.converge.membership import REDUCED_REDUNDANCY
@@ -66,7 +66,7 @@ class Replacement:
             self.site.hosts[retired("b")] = self.site.hosts.pop("b")
 
     def plan(self) -> Plan:
-        return planning.plan(self.site.inputs(), frozenset({REDUCED_REDUNDANCY}))
+        return apply_plan(self.site.inputs(), frozenset({REDUCED_REDUNDANCY}))
 
 
 @pytest.fixture

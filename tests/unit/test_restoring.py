@@ -15,7 +15,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from etcdpilot import planning
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.cli.backup.drill import record_success
@@ -46,6 +45,7 @@ from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.model.steps.restore_steps import PrepareData, ProveRestored, SwitchToRestoredCluster
 from etcdpilot.model.steps.steps import InstallBinaries, MoveDataAside, StartMembers
 from etcdpilot.observing import comparing
+from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import note_restore, recovery_folder
@@ -528,9 +528,9 @@ def test_a_cluster_id_that_this_cluster_never_had_is_refused_also_after_a_restor
     cluster = begun()
     asyncio.run(carried_out(cluster, plan(cluster)))
     inputs = cluster.inputs()
-    assert inputs.recorded.former_ids and not planning.plan(inputs).refusals
+    assert inputs.recorded.former_ids and not apply_plan(inputs).refusals
     *others, (name, own) = inputs.observed.etcd.statuses
     foreign = Known(replace(own.value, header=replace(own.value.header, cluster_id=0xF00)))
     etcd = replace(inputs.observed.etcd, statuses=(*others, (name, foreign)))
-    refused = planning.plan(replace(inputs, observed=replace(inputs.observed, etcd=etcd))).refusals
+    refused = apply_plan(replace(inputs, observed=replace(inputs.observed, etcd=etcd))).refusals
     assert [each.what for each in refused] == [f"{name} belongs to another cluster."]

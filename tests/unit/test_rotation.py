@@ -12,7 +12,6 @@ from datetime import timedelta
 
 import pytest
 
-from etcdpilot import planning
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known
@@ -33,6 +32,7 @@ from etcdpilot.model.steps.steps import (
     WriteFiles,
 )
 from etcdpilot.planning.commands.rescue import rescue_plan
+from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan, rotation_plan
 from tests.doubles.simulated_members import Harmed
 from tests.doubles.simulated_trust import SimulatedTlsCluster
@@ -271,7 +271,7 @@ def test_a_missing_client_certificate_of_etcdpilot_is_issued_without_new_cas(
 def test_expiring_certificates_are_renewed_before_a_member_is_restarted():
     simulated = running()
     simulated.clock.passed += timedelta(days=364, hours=1).total_seconds()
-    refused = planning.restart_plan(simulated.inputs()).refusals
+    refused = restart_plan(simulated.inputs()).refusals
     assert [each.invariant for each in refused] == ["I12"]
     simulated.hosts["etcd-0"].environment = ()  # it runs with other options than its file has
     kinds = [type(each.step) for each in simulated.plan().steps]

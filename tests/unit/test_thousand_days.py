@@ -22,7 +22,6 @@ from typing import Any
 
 import pytest
 
-from etcdpilot import planning
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
@@ -35,6 +34,7 @@ from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.commands.starting import is_housekeeping
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES, Identity
@@ -159,7 +159,7 @@ class World:
         await self.follow(plan)
         if change.goal is Goal.MATCH_FILE:
             self.complete()
-            rest = planning.plan(self.site.inputs())
+            rest = apply_plan(self.site.inputs())
             if is_housekeeping(rest):
                 await self.follow(rest)
         return SimpleNamespace(last=plan)
@@ -270,7 +270,7 @@ class World:
 
     def person_applies(self) -> None:
         for _ in range(5):
-            plan = planning.plan(self.site.inputs())
+            plan = apply_plan(self.site.inputs())
             require_no_refusals(plan)
             if not plan.steps:
                 return self.complete()
@@ -311,7 +311,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtu
         return made[0].site.inputs()
 
     async def plan(_: object) -> Plan:
-        return planning.plan(made[0].site.inputs())
+        return apply_plan(made[0].site.inputs())
 
     async def others_reach(*_: object) -> bool:
         return False

@@ -30,8 +30,8 @@ from etcdpilot.model.state.observation import EtcdObservation, Marker, Observati
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.release_steps import CheckStoredMembership
 from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, StartMembers
-from etcdpilot.planning import plan
 from etcdpilot.planning.checks.last_runs import files_as_they_were
+from etcdpilot.planning.commands.apply import plan
 from etcdpilot.rendering.marker import marker_text, read_marker, with_last_run, without_last_run
 from etcdpilot.workflows.upgrade import complete_release, upgrades
 from tests.doubles.simulated_cluster import SimulatedCluster

@@ -31,7 +31,7 @@ from etcdpilot.model.steps.user_steps import (
     SaveRole,
     SaveUser,
 )
-from etcdpilot.planning import plan
+from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.converge.users import unknown_user_refusals, with_users
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulation import LineCut

@@ -138,7 +138,7 @@ def confirm_steps(*, yes: bool, first: Callable[[], str] = str) -> Question:
 def require_named_removals(plan: Plan, named: Collection[str]) -> None:
     """Refused if a voter would leave that was not `named`, because its line can be missing from the
     cluster file by mistake."""
-    from etcdpilot.planning import voters_given_up
+    from etcdpilot.planning.commands.apply import voters_given_up
 
     unnamed = [name for name in voters_given_up(plan) if name not in named]
     if unnamed:

@@ -236,9 +236,9 @@ def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidenc
 
 
 def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredState:
-    from etcdpilot import planning
     from etcdpilot.planning.checks.data import lost_data
     from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+    from etcdpilot.planning.commands.apply import plan as apply_plan
     from etcdpilot.planning.commands.open_operations import operation_refusals
     from etcdpilot.planning.converge.building import hardware_shortcomings
     from etcdpilot.state.journal import entries
@@ -260,7 +260,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         without: OptOuts = {"ownership": "`destroy` has removed some of the markers that show it."}
         plan = plan_of(inputs, refusals=refusals, without=without)
     else:
-        plan = planning.plan(inputs)
+        plan = apply_plan(inputs)
     return DesiredState(
         plan=plan,
         exists=inputs.has_formed,

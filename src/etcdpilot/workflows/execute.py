@@ -32,7 +32,7 @@ from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.observing.clock import SystemClock
-from etcdpilot.planning import unfinished
+from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.external import without_hosts
 from etcdpilot.planning.commands.starting import is_housekeeping
 from etcdpilot.planning.commands.verdict import verdict

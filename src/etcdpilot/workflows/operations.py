@@ -131,43 +131,43 @@ async def start(context: ClusterContext) -> Plan:
 
 async def stop(context: ClusterContext) -> Plan:
     """The plan that stops every member; their data stays."""
-    from etcdpilot import planning
+    from etcdpilot.planning.commands.down import stop_plan
 
     inputs = await look(context, remember_identity(context.identity))
-    return planning.stop_plan(inputs, because="it was requested")
+    return stop_plan(inputs, because="it was requested")
 
 
 async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -> Plan:
     """The plan that restarts all members, or `only` these, one at a time, except those that this
     run has restarted."""
-    from etcdpilot import planning
     from etcdpilot.model.steps.step_facts import Trait
+    from etcdpilot.planning.commands.restart import restart_plan
 
     restarted = (step for step in context.done if Trait.RESTARTS in step.traits)
     done = frozenset(name for step in restarted for name in step.hosts)
     others = context.wanted.names - only if only else frozenset[str]()
-    return planning.restart_plan(await look(context, record_identity(context)), done | others)
+    return restart_plan(await look(context, record_identity(context)), done | others)
 
 
 async def move_leader(context: ClusterContext, to: str | None) -> Plan:
     """The plan that hands the leadership to this member, or to any other voter."""
-    from etcdpilot import planning
+    from etcdpilot.planning.commands.move_leader import move_leader_plan
 
     inputs = await look(context, remember_identity(context.identity))
-    return planning.move_leader_plan(inputs, to)
+    return move_leader_plan(inputs, to)
 
 
 def planned(context: ClusterContext, inputs: PlanningInput) -> Plan:
-    from etcdpilot import planning
     from etcdpilot.applying.versions import source_refusals
     from etcdpilot.model.steps.steps import SaveSnapshot
+    from etcdpilot.planning.commands.apply import plan as apply_plan
 
     if context.wanted.tls.issuer.provided_files is not None:
         from etcdpilot.observing.trust import with_trust
 
         recorded = with_trust(inputs.recorded, context.wanted, context.state.root, inputs.observed)
         inputs = replace(inputs, recorded=recorded)
-    found = planning.plan(inputs, context.waived)
+    found = apply_plan(inputs, context.waived)
     building = not inputs.recorded.formed or any(
         isinstance(each.step, SaveSnapshot) for each in found.steps
     )

@@ -12,7 +12,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from etcdpilot import planning
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
@@ -43,6 +42,7 @@ from etcdpilot.planning.checks.lifetimes import (
     untrusted_refusals,
 )
 from etcdpilot.planning.checks.ownership import unreachable_refusals
+from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.converge.changing import last_successor
 from etcdpilot.planning.converge.consumers import (
     stranded_consumers,
@@ -76,7 +76,7 @@ CLIENTS_FOLLOW = {
 def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     """Renew all certificates of the members, of etcdpilot, and of `clients`, without restarts."""
     wanted = inputs.wanted
-    rest = planning.plan(inputs)
+    rest = apply_plan(inputs)
     if rest.refusals:
         return rest
     recorded = replace(inputs.recorded, rotation=None)
@@ -211,7 +211,7 @@ def rotation_plan(
     because the user may repeat a command that was interrupted at its end.
     """
     wanted, recorded, now = inputs.wanted, inputs.recorded, inputs.now
-    rest = planning.plan(inputs)
+    rest = apply_plan(inputs)
     if rest.refusals:
         return rest
     if recorded.rotation is None and just_rotated(recorded, now) and not again:

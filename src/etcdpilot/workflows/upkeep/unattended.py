@@ -17,8 +17,8 @@ from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, MadeChan
 from etcdpilot.model.steps.space_steps import CompactHistory
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning import unfinished
 from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.maintenance import reason_to_wait
 from etcdpilot.planning.commands.repairs import (
     find_problems,

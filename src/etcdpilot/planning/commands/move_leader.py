@@ -1,0 +1,32 @@
+"""Plans a transfer of the leadership."""
+
+from __future__ import annotations
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import MoveLeader
+from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
+from etcdpilot.planning.converge.members import leads, successor, voting
+
+
+def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
+    """One step, or none if `to` already leads. Refused if no member can take over."""
+    leader = next((name for name in voting(inputs.observed) if leads(name, inputs)), "")
+    if leader and to == leader:
+        return plan_of(inputs, without=NO_HOST_CHANGES)
+    new = to or successor(leader, inputs)
+    if leader and new in voting(inputs.observed):
+        return plan_of(inputs, [MoveLeader(leader, new)], without=NO_HOST_CHANGES)
+    if not leader:
+        why = "The cluster has no leader."
+    elif new:
+        why = f"{new} does not answer, or is not a voter."
+    else:
+        why = f"{leader} is the only voter that answers."
+    if any(state is MemberState.DOWN for _, state in inputs.observed.membership.states):
+        remedy = Remedy("Start the members that are down:", Command("up"))
+    else:
+        remedy = Remedy("See the state of every member:", Command("status"))
+    refusal = Refusal("The leadership cannot be moved.", why, remedy, "I9")
+    return plan_of(inputs, refusals=[refusal], without=NO_HOST_CHANGES)
