@@ -25,7 +25,7 @@ from etcdpilot.backups.saving import save_to_file, save_to_store
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.reports.progress import Listener, Progress, listener
+from etcdpilot.model.reports.progress import DownloadProgress, Listener, listener
 from etcdpilot.observing.clock import SystemClock
 from tests.extent import LONG
 from tests.local.raw_etcd import usual_binaries
@@ -137,7 +137,7 @@ async def test_a_member_that_is_killed_during_a_backup_is_named_and_leaves_no_fi
         await fill_in_bulk(member.client, 20_000, 3000)
         store, connection = DirectoryStore(tmp_path / "store"), connection_to(member)
 
-        def die(progress: Progress | None) -> None:
+        def die(progress: DownloadProgress | None) -> None:
             if progress is not None and progress.done > 1_000_000:
                 member.cluster.members["a"].kill()
 
@@ -155,7 +155,7 @@ async def test_a_store_that_disappears_during_a_backup_is_reported(
         await fill_in_bulk(member.client, 5000, 1000)
         store, connection, gone = DirectoryStore(tmp_path / "store"), connection_to(member), False
 
-        def vanish(progress: Progress | None) -> None:
+        def vanish(progress: DownloadProgress | None) -> None:
             nonlocal gone
             if not gone:
                 gone = True

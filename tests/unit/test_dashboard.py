@@ -35,7 +35,7 @@ from etcdpilot.features.dashboard.layout import MENU
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.keys import KeyView, key_document, key_view
 from etcdpilot.features.dashboard.pages.overview import verdict
-from etcdpilot.features.dashboard.proposals import Proposal, digest
+from etcdpilot.features.dashboard.proposals import PlanForAction, digest
 from etcdpilot.features.dashboard.samples import MOST, Samples
 from etcdpilot.features.dashboard.server import FILES, Dashboard
 from etcdpilot.libs.key_value import KeyValue
@@ -446,7 +446,7 @@ def test_an_approval_is_for_the_contents_of_files_but_not_for_the_words_of_reaso
 
 
 def test_a_plan_that_is_not_ready_cannot_be_approved() -> None:
-    assert not Proposal(Action("apply")).may_be_approved
+    assert not PlanForAction(Action("apply")).may_be_approved
 
 
 # Samples

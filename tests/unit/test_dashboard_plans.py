@@ -16,7 +16,7 @@ from etcdpilot.features.dashboard.actions import Action
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.plans import approval, run_page
-from etcdpilot.features.dashboard.proposals import Approving, Planner, Proposal, digest
+from etcdpilot.features.dashboard.proposals import Approving, PlanForAction, Planner, digest
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.plans.events import Started
 from etcdpilot.model.plans.plans import Plan
@@ -77,7 +77,7 @@ async def test_an_approved_plan_that_fails_before_its_first_step_shows_the_error
     cluster: WatchedCluster,
 ) -> None:
     planner = Planner(cluster)
-    proposal = planner.proposals[RESTART] = Proposal(RESTART, outline(PLAN), digest(PLAN))
+    proposal = planner.proposals[RESTART] = PlanForAction(RESTART, outline(PLAN), digest(PLAN))
     proposal.made = time.monotonic() - 60
     assert await planner.approve(RESTART, digest(PLAN)) is None
     shown = planner.propose(RESTART, fresh=True)
@@ -123,7 +123,7 @@ def test_before_the_next_phase_of_a_rotation_the_page_asks_about_programs(
     cluster: WatchedCluster, phase: RotationPhase, question: str
 ) -> None:
     assert cluster.root is not None
-    proposal = Proposal(Action("rotate-ca", phase="done"), outline(PLAN), digest(PLAN))
+    proposal = PlanForAction(Action("rotate-ca", phase="done"), outline(PLAN), digest(PLAN))
     assert question not in approval(cluster, proposal, outline(PLAN))
     note_rotation(writing(cluster.root), Rotation(phase, ("1", "2")))
     assert question in approval(cluster, proposal, outline(PLAN))

@@ -16,6 +16,8 @@ from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.model.steps.step_facts import HasReason
 from etcdpilot.model.steps.steps import FreeHosts, RemoveMember, RestartMember, Step
 from etcdpilot.planning.checks.general_checks import CHECKS, PREMISES, CheckName, plan_of
+from etcdpilot.planning.commands.apply import plan
+from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.planning.commands.move_leader import move_leader_plan
 from etcdpilot.planning.commands.repairs import remove_learner_plan
@@ -32,8 +34,8 @@ from tests.unit.test_rotation import dark, running
 
 NOSPACE = Alarm(1, AlarmType.NOSPACE)
 PLANNERS = {
-    "apply": planning.plan,
-    "restart": planning.restart_plan,
+    "apply": plan,
+    "restart": restart_plan,
     "up": start_plan,
     "down": lambda inputs: stop_plan(inputs, "it was requested"),
     "move-leader": lambda inputs: move_leader_plan(inputs, None),

@@ -82,7 +82,9 @@ class Cluster:
         return await data_proof(connection, EtcdObservation(Known(()), statuses, alarms))
 
     async def digests(self, effort):
-        sources = {name: digests.Source(self.at(name), self.status(name)) for name in "abc"}
+        sources = {
+            name: digests.AnsweringMember(self.at(name), self.status(name)) for name in "abc"
+        }
         return await digests.digests_of(sources, effort)
 
 

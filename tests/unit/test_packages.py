@@ -33,7 +33,7 @@ def test_the_key_of_a_mirror_is_read_from_both_formats_of_apt_sources(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(packages, "APT", tmp_path)
-    wanted = packages.Mirror(f"{tmp_path.as_uri()}/debian", f"{tmp_path}/ours.gpg")
+    wanted = packages.PackageMirror(f"{tmp_path.as_uri()}/debian", f"{tmp_path}/ours.gpg")
     (tmp_path / "sources.list").write_text(
         f"deb [arch=amd64 signed-by={wanted.signed_by}] {wanted.uri} trixie main\n"
     )

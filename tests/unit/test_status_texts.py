@@ -21,7 +21,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.events import Waiting
 from etcdpilot.model.reports.health import Proof
-from etcdpilot.model.reports.progress import Progress, listener, reported
+from etcdpilot.model.reports.progress import DownloadProgress, listener, reported
 from etcdpilot.model.reports.status import Backups, MissingSchedule
 from etcdpilot.model.spec.cluster import HostKind, Roster, RosterEntry
 from etcdpilot.model.state.membership import Quorum
@@ -100,15 +100,15 @@ def test_without_a_terminal_a_long_copy_is_reported_only_now_and_then(
     display = ProgressDisplay()
     for second in range(16):
         for part in ("etcd", "etcdctl"):
-            display(Progress("etcd to etcd-1", second * 2**20, 30 * 2**20, part))
+            display(DownloadProgress("etcd to etcd-1", second * 2**20, 30 * 2**20, part))
         now += 1
     assert capsys.readouterr().err == ("… etcd to etcd-1: 21.0 MiB of 60.0 MiB, 1.9 MiB/s\n")
 
 
 def test_reporting_progress_does_not_change_the_data() -> None:
-    told: list[Progress | None] = []
+    told: list[DownloadProgress | None] = []
     token = listener.set(told.append)
-    assert list(reported([b"ab", b"c"], Progress("x", total=3))) == [b"ab", b"c"]
+    assert list(reported([b"ab", b"c"], DownloadProgress("x", total=3))) == [b"ab", b"c"]
     listener.reset(token)
     assert [each.done for each in told if each] == [0, 2, 3]
 

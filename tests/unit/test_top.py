@@ -15,7 +15,7 @@ from etcdpilot.console.documents import dump
 from etcdpilot.features.top.activity import activity
 from etcdpilot.features.top.command import document_of
 from etcdpilot.features.top.rates import View, view_of
-from etcdpilot.features.top.sampling import MemberSample, PrefixWrites, Sample, WriteCounter
+from etcdpilot.features.top.sampling import MemberSample, PrefixWrites, TopSample, WriteCounter
 from etcdpilot.features.top.screen import frame
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.events import Done, Started
@@ -43,9 +43,9 @@ def down(number: int) -> MemberSample:
 
 
 def view(*members: MemberSample, **changes: Any) -> View:
-    before = Sample(NOW, tuple(sample(number) for number in (1, 2, 3)))
+    before = TopSample(NOW, tuple(sample(number) for number in (1, 2, 3)))
     now = {each.name: each for each in before.members} | {each.name: each for each in members}
-    found = view_of("prod", before, Sample(LATER, tuple(now.values())), WRITES, ())
+    found = view_of("prod", before, TopSample(LATER, tuple(now.values())), WRITES, ())
     return replace(found, **changes)
 
 

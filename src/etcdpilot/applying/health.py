@@ -14,7 +14,7 @@ from etcdpilot.model.etcd.comparison import Effort, HashOfPresentKeys, differenc
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.health import SAME_DATA, Health, Proof
 from etcdpilot.model.state.observation import EtcdObservation
-from etcdpilot.observing.digests import Source, digests_of
+from etcdpilot.observing.digests import AnsweringMember, digests_of
 from etcdpilot.observing.members import DECIDING_SECONDS, ask
 
 PREFIX = "/etcdpilot/health/"
@@ -110,7 +110,7 @@ def why_failed(error: ClusterFailed) -> Advice:
 
 async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -> Proof:
     members = {
-        name: Source(connection.client().at(connection.endpoints[name]), status.value)
+        name: AnsweringMember(connection.client().at(connection.endpoints[name]), status.value)
         for name, status in observed.statuses
         if isinstance(status, Known)
     }

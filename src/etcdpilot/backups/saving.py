@@ -27,7 +27,7 @@ from etcdpilot.libs.snapshot.trailer import Trailer
 from etcdpilot.libs.snapshot.values import Expected, KeysCompared, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed, HostFailed
-from etcdpilot.model.reports.progress import Progress, report
+from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.observing.clock import Clock
 
 
@@ -174,7 +174,7 @@ async def _stream(
             async for chunk in stream:
                 arrival.expect(stream.total)
                 await file.write(chunk)
-                report(Progress(f"snapshot of {member}", stream.size, stream.total))
+                report(DownloadProgress(f"snapshot of {member}", stream.size, stream.total))
     except OSError as error:
         raise _not_written(draft.path, error) from None
     checked = bytes.fromhex(stream.sha256)

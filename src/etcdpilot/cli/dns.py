@@ -12,7 +12,8 @@ import click
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.text import clean, plural
+from etcdpilot.console.text import clean
+from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding

@@ -15,7 +15,7 @@ from click.exceptions import Abort, ClickException, Exit, NoSuchOption
 from etcdpilot import __version__
 from etcdpilot.console.groups import SuggestingGroup
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.progress import Progress, listener, report
+from etcdpilot.model.reports.progress import DownloadProgress, listener, report
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -229,7 +229,7 @@ def end_unhealthy(ctx: click.Context, result: object, /, **options: object) -> o
     return result
 
 
-def show_progress(progress: Progress | None) -> None:
+def show_progress(progress: DownloadProgress | None) -> None:
     if progress is None and "etcdpilot.console.progress" not in sys.modules:
         return  # nothing was shown
     from etcdpilot.console.progress import DISPLAY

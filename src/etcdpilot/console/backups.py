@@ -10,12 +10,13 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.documents import fields_of, line, plain
-from etcdpilot.console.text import clean, columns, mark, plural, printable, size, terminal_width
+from etcdpilot.console.text import clean, columns, mark, printable, terminal_width
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange, PrefixSize
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.values import KeysCompared, Manifest, Verdict
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -13,11 +13,12 @@ import click
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import finding_document, line
 from etcdpilot.console.status import quorum_text
-from etcdpilot.console.text import clean, mark, more_about, plural, wrapped
+from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.model.advice import Remedy, rendered
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.units import plural
 
 COLOURS = {
     Severity.CRITICAL: "red",

@@ -13,7 +13,7 @@ from etcdpilot import __version__
 from etcdpilot.console.advice import shown
 from etcdpilot.console.diagnosis import counted
 from etcdpilot.console.status import quorum_text
-from etcdpilot.console.text import clean, size
+from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Advice, Command, Part, Remedy
@@ -21,6 +21,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.units import size
 
 HEADS = ("Member", "State", "Version", "Database", "In use", "Revision", "Client URL")
 STYLE = """

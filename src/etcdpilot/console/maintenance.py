@@ -10,7 +10,7 @@ import click
 
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.text import clean, indented, mark, plural, wrapped
+from etcdpilot.console.text import clean, indented, mark, wrapped
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.reports.maintenance import (
@@ -22,6 +22,7 @@ from etcdpilot.model.reports.maintenance import (
     UpkeepRecord,
 )
 from etcdpilot.model.spec.upkeep_policy import Proposal
+from etcdpilot.model.units import plural, roughly
 from etcdpilot.planning.commands.maintenance import next_time
 
 WIDTH = max(len(task.value) for task in Task)
@@ -109,12 +110,7 @@ def due(task: Task, every: timedelta, record: UpkeepRecord, now: datetime) -> st
 
 
 def ago(then: datetime, now: datetime) -> str:
-    minutes = int((now - then).total_seconds() // 60)
-    if minutes < 2:
-        return "just now"
-    if minutes < 120:
-        return f"{minutes} minutes ago"
-    return f"{minutes // 60} hours ago" if minutes < 48 * 60 else f"{minutes // 1440} days ago"
+    return "just now" if now - then < timedelta(minutes=2) else f"{roughly(now - then)} ago"
 
 
 def record_document(

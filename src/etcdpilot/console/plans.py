@@ -14,16 +14,7 @@ import click
 
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.status import quorum_text
-from etcdpilot.console.text import (
-    clean,
-    indented,
-    marked,
-    more_about,
-    plural,
-    size,
-    terminal_width,
-    wrapped,
-)
+from etcdpilot.console.text import clean, indented, marked, more_about, terminal_width, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.v2_api import ENABLE_V2
 from etcdpilot.model.plans.events import (
@@ -41,6 +32,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.steps import FreeHosts, Step, WriteFiles
+from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd.etcd_option_table import Option

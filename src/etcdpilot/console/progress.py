@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.errors import wants_json
-from etcdpilot.console.text import clean, size
-from etcdpilot.model.reports.progress import Progress
+from etcdpilot.console.text import clean
+from etcdpilot.model.reports.progress import DownloadProgress
+from etcdpilot.model.units import size
 
 if TYPE_CHECKING:
-    from rich.progress import Progress as Bars
+    from rich.progress import DownloadProgress as Bars
     from rich.progress import TaskID
 
 BAR_AFTER_SECONDS = 0.3  # what is done sooner needs no bar, and rich takes a while to be imported
@@ -29,13 +30,13 @@ class ProgressDisplay:
 
     def __init__(self) -> None:
         self.terminal = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
-        self.parts: dict[str, dict[str, Progress]] = {}
+        self.parts: dict[str, dict[str, DownloadProgress]] = {}
         self.begun: dict[str, float] = {}
         self.printed: dict[str, float] = {}
         self.bars: Bars | None = None
         self.tasks: dict[str, TaskID] = {}
 
-    def __call__(self, progress: Progress | None) -> None:
+    def __call__(self, progress: DownloadProgress | None) -> None:
         if progress is None:
             self.close()
             return
@@ -92,12 +93,12 @@ def new_bars() -> Bars:
     from rich.console import Console
     from rich.progress import (
         BarColumn,
-        Progress,
+        DownloadProgress,
         TextColumn,
         TimeRemainingColumn,
     )
 
-    return Progress(
+    return DownloadProgress(
         TextColumn("{task.description}", markup=False),
         BarColumn(bar_width=None),
         TextColumn("{task.fields[amount]}", markup=False),

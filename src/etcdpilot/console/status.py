@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 from etcdpilot.console.advice import shown
-from etcdpilot.console.text import clean, columns, mark, marked, size, wrapped
+from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing import returned
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.learners import without_learners
@@ -15,6 +13,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.state.membership import MemberState, Quorum
+from etcdpilot.model.units import briefly, size
 
 
 def quorum_text(quorum: Quorum) -> str:
@@ -123,16 +122,7 @@ def backups_text(backups: Backups) -> str:
             text += "\n  or copy those that the members have taken: " + Command("backup collect")
         return shown(text)
     newest = backups.newest
-    return f"{sign} newest verified backup: {ago(backups.age)} old, revision {newest.revision}"
-
-
-def ago(age: timedelta) -> str:
-    """`3 h`, `2 d`: whole units of the largest that fits."""
-    seconds = max(0, round(age.total_seconds()))
-    for unit, length in (("d", 86400), ("h", 3600), ("min", 60)):
-        if seconds >= 2 * length:
-            return f"{seconds // length} {unit}"
-    return f"{seconds} s"
+    return f"{sign} newest verified backup: {briefly(backups.age)} old, revision {newest.revision}"
 
 
 def summary(status: Status) -> str:

@@ -14,7 +14,6 @@ from etcdpilot.model.sentences import clean as clean
 from etcdpilot.model.sentences import listed
 
 UNBROKEN = "\x1f"  # a space within a command, which stays in one line so that it can be copied
-UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
 
 
 def printable(raw: bytes) -> str:
@@ -23,18 +22,6 @@ def printable(raw: bytes) -> str:
     return "".join(
         each if each.isprintable() else each.encode("unicode_escape").decode() for each in decoded
     )
-
-
-def size(number: int | None) -> str:
-    """20971520 is `20.0 MiB`."""
-    if number is None:
-        return "?"
-    amount = float(number)
-    for unit in UNITS:
-        if amount < 1024 or unit == UNITS[-1]:
-            return f"{amount:.0f} {unit}" if unit == "B" else f"{amount:.1f} {unit}"
-        amount /= 1024
-    raise AssertionError("unreachable")
 
 
 def terminal_width() -> int:
@@ -98,10 +85,6 @@ def mark(good: bool) -> str:
 def marked(good: bool, text: Advice) -> str:
     """`text` after its mark, on as many lines as it needs."""
     return mark(good) + wrapped("  ", text)[1:]
-
-
-def plural(number: int, one: str, many: str = "") -> str:
-    return f"{number} {one if number == 1 else many or one + 's'}"
 
 
 def more_about(codes: Sequence[str]) -> str:

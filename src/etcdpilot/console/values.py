@@ -6,10 +6,11 @@ import base64
 import json
 from collections.abc import Iterator
 
-from etcdpilot.console.text import clean, size
+from etcdpilot.console.text import clean
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import KubernetesObject, read_stored, without_secrets
 from etcdpilot.libs.kubernetes.secrets import is_secret
+from etcdpilot.model.units import size
 
 HIDDEN = "a Secret: --secrets shows it"
 

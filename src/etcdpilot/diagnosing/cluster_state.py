@@ -184,16 +184,3 @@ def replacing(evidence: ClusterEvidence, name: str) -> Remedy:
     # In an external cluster, a member that answers is not replaced.
     begin = "Replace it" if evidence.managed else "Stop its etcd, then replace it"
     return f"{begin} with an empty member: " + Command("member replace {}", name)
-
-
-def size(number: float) -> str:
-    """20971520 is `20 MiB`."""
-    for unit in ("B", "KiB", "MiB"):
-        if number < 1024:
-            return f"{number:.0f} {unit}"
-        number /= 1024
-    return f"{number:.1f} GiB"
-
-
-def milliseconds(seconds: float) -> str:
-    return f"{seconds * 1000:.0f} ms"

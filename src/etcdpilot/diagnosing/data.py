@@ -11,7 +11,6 @@ from etcdpilot.diagnosing.cluster_state import (
     members_of,
     metrics_of,
     replacing,
-    size,
     statuses_of,
 )
 from etcdpilot.diagnosing.thresholds import (
@@ -31,6 +30,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.units import size
 
 
 def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, size, statuses_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, statuses_of
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.etcd_options import env_name, nearest, option
@@ -15,6 +15,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.units import size
 from etcdpilot.rendering.running import NOT_OPTIONS, PREFIX
 
 MEMORY = (Severity.CRITICAL, "It is in memory: after a restart of the machine the data is gone.")

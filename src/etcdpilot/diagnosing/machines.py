@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import refusal_finding, size
+from etcdpilot.diagnosing.cluster_state import refusal_finding
 from etcdpilot.diagnosing.thresholds import (
     CLOCK_ERROR,
     DISK_RESERVE,
@@ -17,6 +17,7 @@ from etcdpilot.model.reports.hardware import RECOMMENDED, Load, shortcomings
 from etcdpilot.model.reports.host_checks import HostCheck, Link, percentile
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.units import milliseconds, size
 
 VERY_SLOW_SYNC = 0.100  # from here on members miss heartbeats
 
@@ -63,8 +64,8 @@ def slow_disk(host: HostCheck, load: Load) -> Iterator[Finding]:
             "DISK-002",
             Severity.ERROR if slowest > VERY_SLOW_SYNC else Severity.WARNING,
             host.name,
-            f"The disk is slow: 1 of 100 synced writes takes longer than {in_milliseconds(slowest)}; "
-            f"etcd needs {in_milliseconds(wanted)} or less for a {load.value} load.",
+            f"The disk is slow: 1 of 100 synced writes takes longer than {milliseconds(slowest)}; "
+            f"etcd needs {milliseconds(wanted)} or less for a {load.value} load.",
             "Every write of the cluster waits for a majority of the disks. If the disks stall, the members elect a new leader.",
             "Give etcd an SSD of its own. On a virtual machine, check the storage of the hypervisor, and the limits "
             "that it sets.",
@@ -129,7 +130,7 @@ def slow_links(links: tuple[Link, ...]) -> Iterator[Finding]:
     slow = [link for link in links if link.round_trip and link.round_trip > SLOW_ROUND_TRIP]
     if slow:
         worst = max(slow, key=lambda link: link.round_trip or 0)
-        took = in_milliseconds(worst.round_trip or 0)
+        took = milliseconds(worst.round_trip or 0)
         yield Finding(
             "CLU-019",
             Severity.WARNING,
@@ -149,9 +150,3 @@ def slow_links(links: tuple[Link, ...]) -> Iterator[Finding]:
                 "Each lost packet delays writes and heartbeats.",
                 "Check the network cards, cables and virtual switches between the two hosts.",
             )
-
-
-def in_milliseconds(seconds: float) -> str:
-    """`0.4 ms`, `12 ms`."""
-    amount = seconds * 1000
-    return f"{amount:.1f} ms" if amount < 10 else f"{amount:.0f} ms"

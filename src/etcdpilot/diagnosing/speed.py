@@ -5,12 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import timedelta
 
-from etcdpilot.diagnosing.cluster_state import (
-    CLUSTER,
-    metrics_of,
-    milliseconds,
-    statuses_of,
-)
+from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, statuses_of
 from etcdpilot.diagnosing.thresholds import (
     CLOCK_ERROR,
     ELECTIONS_PERIOD,
@@ -31,6 +26,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, Histogram, MemberMetrics
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.units import milliseconds
 
 ONE_IN_A_HUNDRED = 0.99
 

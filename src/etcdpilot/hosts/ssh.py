@@ -21,7 +21,7 @@ from etcdpilot.hosts.programs import REQUIRE
 from etcdpilot.hosts.shell import Shell
 from etcdpilot.hosts.survey import SURVEY, FoundEtcd, found_etcds
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.progress import Progress, reported
+from etcdpilot.model.reports.progress import DownloadProgress, reported
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.locks import LockState
@@ -210,7 +210,7 @@ class SshHost:
             *arguments,
             stdin=reported(
                 install.pieces(program),
-                Progress(f"etcd to {self.name}", 0, program.stat().st_size, program.name),
+                DownloadProgress(f"etcd to {self.name}", 0, program.stat().st_size, program.name),
             ),
             patience=INSTALL_SECONDS,
         )
@@ -293,7 +293,7 @@ class SshHost:
             *restoring.arguments(restoration),
             stdin=reported(
                 install.pieces(Path(restoration.snapshot)),
-                Progress(f"snapshot to {self.name}", 0, restoration.size),
+                DownloadProgress(f"snapshot to {self.name}", 0, restoration.size),
             ),
             patience=restoring.PREPARE_SECONDS,
         )

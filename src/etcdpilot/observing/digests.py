@@ -28,7 +28,7 @@ from etcdpilot.model.etcd.comparison import (
 )
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.progress import Progress, report
+from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.observing.members import cause_of
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ NUMBERS = struct.Struct("<6q")
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class AnsweringMember:
     """A member that answers. `client` talks only to this one."""
 
     client: Client
@@ -53,7 +53,7 @@ class Source:
 
 
 async def digests_of(
-    members: Mapping[str, Source], effort: Effort, *, writes_are_refused: bool = False
+    members: Mapping[str, AnsweringMember], effort: Effort, *, writes_are_refused: bool = False
 ) -> Digests:
     """`writes_are_refused`: by the alarm CORRUPT. Then no write can be delayed, and only etcd's
     hash finds a difference in old revisions, which may have raised the alarm."""
@@ -73,7 +73,7 @@ async def digests_of(
     return await reading.digests(math.inf if is_complete else BRIEF_SECONDS)
 
 
-async def etcds_hashes(members: Mapping[str, Source], within: float) -> Digests | None:
+async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) -> Digests | None:
     """None if they cannot be compared: after a compaction meanwhile, or with etcd before 3.3."""
     revision = min(each.status.revision for each in members.values())
     hashes: Digests = {}
@@ -99,7 +99,7 @@ class PageByPage:
     gap, so a key that only the others have is found too.
     """
 
-    def __init__(self, members: Mapping[str, Source], within: float) -> None:
+    def __init__(self, members: Mapping[str, AnsweringMember], within: float) -> None:
         self._clients = {name: each.client for name, each in members.items()}
         self._revision = min(each.status.revision for each in members.values())
         self._hashes = dict.fromkeys(members, 0)
@@ -183,7 +183,7 @@ class PageByPage:
         self._keys += len(page.kvs)
         self._bytes += sum(len(kv.key) + len(kv.value) for kv in page.kvs)
         expected = self._bytes + self._bytes * max(0, self._pager.keys_left) // max(1, self._keys)
-        report(Progress("comparing the keys of the members", self._bytes, expected))
+        report(DownloadProgress("comparing the keys of the members", self._bytes, expected))
 
 
 def with_page(value: int, page: RangeResult) -> int:

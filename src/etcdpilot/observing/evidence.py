@@ -26,7 +26,7 @@ from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberE
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.state.returned import OfFormerCluster
-from etcdpilot.observing.digests import Source, digests_of
+from etcdpilot.observing.digests import AnsweringMember, digests_of
 from etcdpilot.observing.external import names_of, way_to
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.members import (
@@ -42,7 +42,7 @@ from etcdpilot.observing.members import (
     time_to_answer,
     unanswered,
 )
-from etcdpilot.observing.metrics import Page, get, read_arguments, read_metrics
+from etcdpilot.observing.metrics import HttpAnswer, get, read_arguments, read_metrics
 from etcdpilot.observing.served_certificates import served_certificate_findings
 from etcdpilot.rendering.running import flag_options
 
@@ -393,7 +393,7 @@ async def reads(client: Client, within: float) -> Known[bool] | Unknown:
 
 async def page(
     endpoint: Endpoint, path: str, context: ssl.SSLContext | None, within: float
-) -> Known[Page] | Unknown:
+) -> Known[HttpAnswer] | Unknown:
     if endpoint.secure and context is None:
         return Unknown("the certificates cannot be used")
     try:
@@ -406,7 +406,9 @@ async def page(
     return Known(found) if found.status == 200 else Unknown(f"{path} answered {found.status}")
 
 
-def read_page(found: Known[Page] | Unknown, read: Callable[[str], Value]) -> Known[Value] | Unknown:
+def read_page(
+    found: Known[HttpAnswer] | Unknown, read: Callable[[str], Value]
+) -> Known[Value] | Unknown:
     if isinstance(found, Unknown):
         return found
     try:
@@ -415,7 +417,7 @@ def read_page(found: Known[Page] | Unknown, read: Callable[[str], Value]) -> Kno
         return Unknown(str(error))
 
 
-def read_clock(found: Known[Page] | Unknown) -> Known[float] | Unknown:
+def read_clock(found: Known[HttpAnswer] | Unknown) -> Known[float] | Unknown:
     if isinstance(found, Unknown):
         return found
     ahead = found.value.ahead
@@ -431,7 +433,7 @@ async def hashes_of(
 ) -> list[Known[Digest] | Unknown]:
     """The hash of the keys of each, at a revision that all of them have."""
     sources = {
-        member.name: Source(client.at(ways[member.url]), member.status.value)
+        member.name: AnsweringMember(client.at(ways[member.url]), member.status.value)
         for member in members
         if isinstance(member.status, Known)
     }

@@ -22,7 +22,7 @@ NOBODY = "0"  # etcd counts what it received before it knew from whom under this
 
 
 @dataclass(frozen=True, slots=True)
-class Page:
+class HttpAnswer:
     """An answer over HTTP. `ahead`: seconds that the clock of the server is ahead of ours, by half
     a second more or less."""
 
@@ -31,7 +31,7 @@ class Page:
     ahead: float | None = None
 
 
-async def get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None) -> Page:
+async def get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None) -> HttpAnswer:
     """Fetch a page. OSError or ValueError if there is no answer that can be read, or a very long
     one."""
     reader, writer = await asyncio.open_connection(
@@ -56,7 +56,7 @@ async def get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None) -> 
         raise ValueError("its answer is not HTTP")
     lines = (line.partition(":") for line in head.splitlines())
     fields = {name.lower(): value.strip() for name, _, value in lines}
-    return Page(int(status[1]), body, ahead_by(fields.get("date", ""), seen))
+    return HttpAnswer(int(status[1]), body, ahead_by(fields.get("date", ""), seen))
 
 
 async def rest_of(reader: asyncio.StreamReader) -> str:

@@ -25,7 +25,7 @@ from etcdpilot.files.permissions import is_trusted, make_private_directory, requ
 from etcdpilot.files.writing import write_private, writing
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.reports.progress import Progress, report
+from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.model.spec.cluster import Archive
 from etcdpilot.releases.cache import WHAT, cached_or_new, cached_programs
 from etcdpilot.releases.local_binaries import PROGRAMS, cache_root
@@ -108,7 +108,7 @@ def copy(address: str, stream: IO[bytes], file: IO[bytes], what: str) -> None:
     total = int(header(stream, "Content-Length") or 0)
     furthest = fruitless = 0
     try:
-        problem = receive(stream, file, Progress(what, 0, total))
+        problem = receive(stream, file, DownloadProgress(what, 0, total))
         while problem:
             fruitless = 0 if file.tell() > furthest else fruitless + 1
             furthest = max(furthest, file.tell())
@@ -116,13 +116,13 @@ def copy(address: str, stream: IO[bytes], file: IO[bytes], what: str) -> None:
                 of = f" of {total}" if total else ""
                 raise OSError(f"the download stopped after {furthest}{of} bytes: {problem}")
             time.sleep(fruitless * PAUSE_SECONDS)
-            problem = resume(address, file, Progress(what, 0, total))
+            problem = resume(address, file, DownloadProgress(what, 0, total))
     finally:
         if what:
             report(None)
 
 
-def resume(address: str, file: IO[bytes], progress: Progress) -> str:
+def resume(address: str, file: IO[bytes], progress: DownloadProgress) -> str:
     """As `receive`, over a new connection. The digest shows later whether the pieces fit."""
     try:
         stream = open_address(address, start=file.tell())
@@ -135,7 +135,7 @@ def resume(address: str, file: IO[bytes], progress: Progress) -> str:
         return receive(stream, file, progress)
 
 
-def receive(stream: Any, file: IO[bytes], progress: Progress) -> str:
+def receive(stream: Any, file: IO[bytes], progress: DownloadProgress) -> str:
     """Append the stream to the file. Returns why it ended too early; empty if it did not."""
     while True:
         try:
@@ -146,7 +146,7 @@ def receive(stream: Any, file: IO[bytes], progress: Progress) -> str:
             return "the connection ended" if file.tell() < progress.total else ""
         file.write(piece)
         if progress.what:
-            report(Progress(progress.what, file.tell(), progress.total))
+            report(DownloadProgress(progress.what, file.tell(), progress.total))
 
 
 def reason_of(error: Exception) -> str:

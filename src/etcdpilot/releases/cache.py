@@ -21,7 +21,7 @@ from etcdpilot.files.permissions import make_private_directory, require_trusted
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.reports.progress import Progress, report
+from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.releases.local_binaries import BINARIES, HERE, PROGRAMS, cache_root, version_of
 
 WHAT = "The cache of programs"
@@ -55,7 +55,7 @@ def wait_for(handle: int) -> None:
     try:
         fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        report(Progress("Waiting for another etcdpilot that is getting etcd"))
+        report(DownloadProgress("Waiting for another etcdpilot that is getting etcd"))
         fcntl.flock(handle, fcntl.LOCK_EX)
         report(None)
 

@@ -37,7 +37,7 @@ ETCD = ("etcd-server", "etcd-client")
 
 
 @dataclass(frozen=True, slots=True)
-class Mirror:
+class PackageMirror:
     """Where the machine's own packages come from, and the keys that sign its lists."""
 
     uri: str
@@ -291,7 +291,7 @@ def own_options(scratch: Path, architecture: str) -> list[str]:
     return [word for name, value in settings.items() for word in ("-o", f"{name}={value}")]
 
 
-def main_mirror() -> Mirror:
+def main_mirror() -> PackageMirror:
     """The mirror in the machine's apt sources, in deb822 or one-line format. Raises SpecError if
     they have none of the distribution."""
     for path in sorted((APT / "sources.list.d").glob("*.sources")):
@@ -302,11 +302,11 @@ def main_mirror() -> Mirror:
             fields = dict(line.split(":", 1) for line in lines)
             uri = fields.get("URIs", "").strip().split(" ")[0]
             if MAIN_URI.search(uri):
-                return Mirror(uri, fields.get("Signed-By", "").strip())
+                return PackageMirror(uri, fields.get("Signed-By", "").strip())
     files = [APT / "sources.list", *sorted((APT / "sources.list.d").glob("*.list"))]
     for line in (line for path in files if path.exists() for line in path.read_text().splitlines()):
         words = re.sub(r"\[.*?\]", "", line).split()
         if words[:1] == ["deb"] and MAIN_URI.search(words[1]):
             signed_by = re.search(r"signed-by=([^\s\]]+)", line)
-            return Mirror(words[1], signed_by[1] if signed_by else "")
+            return PackageMirror(words[1], signed_by[1] if signed_by else "")
     raise SpecError("This machine's apt sources name no mirror of its distribution.")

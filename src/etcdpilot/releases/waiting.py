@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar
 
-from etcdpilot.model.reports.progress import Progress, report
+from etcdpilot.model.reports.progress import DownloadProgress, report
 
 Result = TypeVar("Result")
 
@@ -73,7 +73,7 @@ def first_answer(call: Callable[[], Result], patience: Patience) -> Result:
     limit, running, begun = patience.limit(), Call(call), time.monotonic()
     running.start()
     while running.is_alive() and time.monotonic() - begun < limit:
-        report(Progress(LOOKING))
+        report(DownloadProgress(LOOKING))
         running.join(TICK)
     report(None)
     if running.is_alive():
@@ -122,7 +122,7 @@ def run_program(
                     how = "received nothing more for" if done else "did not end within"
                     raise TimeoutError(f"`{words[0]}` {how} {timeout:.0f} s")
                 if what:
-                    report(Progress(what if done or not patience else LOOKING, done))
+                    report(DownloadProgress(what if done or not patience else LOOKING, done))
                 time.sleep(TICK)
         finally:
             running.kill()

@@ -15,9 +15,10 @@ from etcdpilot.console.backup_stores import Finder, is_path, with_store
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting import select_cluster
-from etcdpilot.console.text import clean, mark, plural
+from etcdpilot.console.text import clean, mark
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.units import plural
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.text import clean, columns, mark, more_about, size
+from etcdpilot.console.text import clean, columns, mark, more_about
+from etcdpilot.model.units import milliseconds, size
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.host_checks import HostCheck, HostReport
@@ -88,10 +89,6 @@ def host_row(host: HostCheck) -> tuple[str, ...]:
         milliseconds(percentile(host.writes, 0.99) if host.writes else None),
         f"{host.clock_ahead:+.1f} s",
     )
-
-
-def milliseconds(seconds: float | None) -> str:
-    return "?" if seconds is None else f"{seconds * 1000:.1f} ms"
 
 
 def as_json(report: HostReport) -> str:

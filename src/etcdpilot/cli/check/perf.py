@@ -10,7 +10,8 @@ import click
 
 from etcdpilot.console.endpoints import opened
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.text import clean, columns, mark, size
+from etcdpilot.console.text import clean, columns, mark
+from etcdpilot.model.units import milliseconds, size
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.performance import Performance, Times
@@ -86,10 +87,6 @@ def as_text(found: Performance, load: str) -> str:
         "compaction."
     )
     return "\n".join(lines)
-
-
-def milliseconds(seconds: float) -> str:
-    return f"{seconds * 1000:.1f} ms"
 
 
 def as_json(found: Performance) -> str:

@@ -112,8 +112,8 @@ class WatchedKeys:
 
     def __init__(self, confd: Confd, resources: tuple[Resource, ...]) -> None:
         self.confd = confd
-        self.workers = [Worker(confd, resource) for resource in resources]
-        self.by_path: dict[bytes, list[Worker]] = {}
+        self.workers = [ResourceWorker(confd, resource) for resource in resources]
+        self.by_path: dict[bytes, list[ResourceWorker]] = {}
         for worker in self.workers:
             for path in outermost(worker.resource.paths):
                 self.by_path.setdefault(path.encode(), []).append(worker)
@@ -163,7 +163,7 @@ class WatchedKeys:
                 for worker in self.concerned(change.key):
                     worker.take(change)
 
-    def concerned(self, key: bytes) -> list[Worker]:
+    def concerned(self, key: bytes) -> list[ResourceWorker]:
         """Who looks at this key: by each of the folders above it, so that the cost is its depth and
         not our number."""
         found = [*self.by_path.get(key, ()), *self.by_path.get(b"/", ())]
@@ -181,7 +181,7 @@ def _leaves(group: BaseExceptionGroup[EtcdpilotError]) -> list[EtcdpilotError]:
     return found
 
 
-class Worker:
+class ResourceWorker:
     """One resource's own task: its keys, whether they changed since the last rendering, and what is
     to be tried again."""
 

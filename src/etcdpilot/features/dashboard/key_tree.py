@@ -69,7 +69,7 @@ async def list_level(
     found: list[Entry] = []
     first = 0.0
     answer = await page(kv, begin, end, most)
-    async for entry in entries_in(kv, prefix, Part(prefix, begin, end, answer), most):
+    async for entry in entries_in(kv, prefix, KeySpan(prefix, begin, end, answer), most):
         if len(found) == most or (found and time.monotonic() > first + seconds):
             return Level(tuple(found), entry.path)
         first = first or time.monotonic()
@@ -78,7 +78,7 @@ async def list_level(
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class KeySpan:
     """The keys from `begin` to `end`, which all start with `base`, and the first of them."""
 
     base: bytes
@@ -87,7 +87,7 @@ class Part:
     answer: RangeResult
 
 
-async def entries_in(kv: Ranges, prefix: bytes, part: Part, most: int) -> AsyncIterator[Entry]:
+async def entries_in(kv: Ranges, prefix: bytes, part: KeySpan, most: int) -> AsyncIterator[Entry]:
     answer = part.answer
     while answer.kvs:
         entries, following = entries_of(prefix, answer)
@@ -116,8 +116,8 @@ def counted(entry: Entry, keys: int) -> Entry:
 
 
 async def parts_after(
-    kv: Ranges, path: bytes, following: bytes, part: Part, most: int
-) -> list[Part]:
+    kv: Ranges, path: bytes, following: bytes, part: KeySpan, most: int
+) -> list[KeySpan]:
     """What is left of a part after an entry: first the keys that share most of its name, then those
     that share less. Large ones are divided by their next byte."""
     borders, begin = [], following
@@ -135,14 +135,16 @@ async def parts_after(
     return found
 
 
-async def ask_parts(kv: Ranges, borders: list[tuple[bytes, bytes, bytes]], most: int) -> list[Part]:
+async def ask_parts(
+    kv: Ranges, borders: list[tuple[bytes, bytes, bytes]], most: int
+) -> list[KeySpan]:
     """Without those that are empty."""
     answers = await asyncio.gather(*(page(kv, begin, end, most) for _, begin, end in borders))
-    parts = (Part(*border, answer) for border, answer in zip(borders, answers, strict=True))
+    parts = (KeySpan(*border, answer) for border, answer in zip(borders, answers, strict=True))
     return [part for part in parts if part.answer.kvs]
 
 
-def divided(part: Part) -> Iterator[tuple[bytes, bytes, bytes]]:
+def divided(part: KeySpan) -> Iterator[tuple[bytes, bytes, bytes]]:
     """A part for each usual byte after its base, and for those between."""
     begin = part.begin
     for byte in range(FIRST, LAST + 2):

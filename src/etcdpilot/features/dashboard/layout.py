@@ -8,10 +8,11 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.status import ago, quorum_text
+from etcdpilot.console.status import quorum_text
 from etcdpilot.features.dashboard.actions import Action, suggested_action
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.model.advice import Advice, Command, Remedy, rendered, set_apart
+from etcdpilot.model.units import briefly
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -187,7 +188,7 @@ def when(at: datetime) -> Html:
 
 
 def old(age: timedelta) -> str:
-    return f"{ago(age)} ago"
+    return f"{briefly(age)} ago"
 
 
 def quorum_view(quorum: Quorum) -> Html:

@@ -71,7 +71,7 @@ class Approving:
 
 
 @dataclass
-class Proposal:
+class PlanForAction:
     """The plan for an action. `plan` is None while it is made, and if none could be made."""
 
     action: Action
@@ -101,11 +101,11 @@ class Planner:
 
     def __init__(self, cluster: WatchedCluster) -> None:
         self.cluster = cluster
-        self.proposals: dict[Action, Proposal] = {}
+        self.proposals: dict[Action, PlanForAction] = {}
         self.afterwards: dict[str, EtcdpilotError] = {}  # by run: what is left to do after it
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def propose(self, action: Action, *, fresh: bool = False) -> Proposal:
+    def propose(self, action: Action, *, fresh: bool = False) -> PlanForAction:
         """The plan for an action. It is made in the background if there is none yet, or if a
         `fresh` one is wanted and it is older than a few seconds."""
         known = self.proposals.get(action)
@@ -115,14 +115,14 @@ class Planner:
                 return known
         while len(self.proposals) >= MOST:
             self.proposals.pop(next(iter(self.proposals)))
-        found = self.proposals[action] = Proposal(action)
+        found = self.proposals[action] = PlanForAction(action)
         found.making = self._in_background(self._make(found))
         return found
 
     async def approve(self, action: Action, approved: str) -> str | None:
         """Carry out a plan. Returns the name of the run, or None if it did not begin: then the
         proposal says why."""
-        proposal = self.proposals.setdefault(action, Proposal(action))
+        proposal = self.proposals.setdefault(action, PlanForAction(action))
         if proposal.approving is not None:
             return self.run_of(proposal.approving)
         dialog = proposal.approving = Approving(approved, action.removes)
@@ -150,7 +150,7 @@ class Planner:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def _make(self, proposal: Proposal) -> None:
+    async def _make(self, proposal: PlanForAction) -> None:
         from etcdpilot.workflows.execute import require_no_refusals
 
         try:
@@ -165,7 +165,7 @@ class Planner:
             proposal.error = unforeseen(error)
         asyncio.get_running_loop().call_soon(self.cluster.news.tell)  # once this task is done
 
-    async def _carry_out(self, proposal: Proposal, dialog: Approving) -> None:
+    async def _carry_out(self, proposal: PlanForAction, dialog: Approving) -> None:
         from etcdpilot.workflows.execute import Goal, require_complete
 
         proposal.error = None

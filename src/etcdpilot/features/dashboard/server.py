@@ -315,9 +315,9 @@ class Dashboard:
         cluster, action = self.cluster(request), read_action(request.query_params)
         planner = self.planners[cluster.slug]
         if not self.changes:
-            from etcdpilot.features.dashboard.proposals import Proposal
+            from etcdpilot.features.dashboard.proposals import PlanForAction
 
-            return proposal_page(cluster, Proposal(action), changes=False)
+            return proposal_page(cluster, PlanForAction(action), changes=False)
         proposal = planner.propose(action, fresh="x-parts" not in request.headers)
         page = proposal_page(cluster, proposal, changes=True)
         if proposal.approving is not None and (run := planner.run_of(proposal.approving)):

@@ -15,7 +15,6 @@ import click
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
 from etcdpilot.console.groups import Verbs
-from etcdpilot.console.text import size
 from etcdpilot.features.keys.arguments import (
     PREFIX,
     SECRETS,
@@ -28,6 +27,7 @@ from etcdpilot.features.keys.arguments import (
 from etcdpilot.features.keys.export_commands import diff, export, import_
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.units import size
 from etcdpilot.rendering.consumers import FLANNEL_PREFIX
 
 

@@ -12,10 +12,10 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.text import plural
 from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, SpecError
+from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.features.keys.export_lines import Line

@@ -37,7 +37,7 @@ class KeyPage:
 
 
 @dataclass(frozen=True, slots=True)
-class Lost:
+class CompactedGap:
     """Changes from one revision up to, not including, the other are compacted, so they
     are unknown."""
 
@@ -86,7 +86,7 @@ async def watch(
     *,
     previous: bool = False,
     begun: Callable[[], None] | None = None,
-) -> AsyncIterator[WatchEvent | Lost]:
+) -> AsyncIterator[WatchEvent | CompactedGap]:
     """Every change, whatever becomes of members; where some are compacted away, that is reported
     and the rest follows."""
     start = wanted.revision
@@ -104,7 +104,7 @@ async def watch(
             lost_since = watcher.next_revision or start
             if gone.revision <= lost_since:  # etcd does not tell from where on it can
                 raise
-            yield Lost(lost_since, gone.revision)
+            yield CompactedGap(lost_since, gone.revision)
             start = gone.revision
 
 

@@ -12,16 +12,17 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.text import plural, printable, size
+from etcdpilot.console.text import printable
 from etcdpilot.console.values import HIDDEN, read, value_lines
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import KubernetesObject
 from etcdpilot.model.etcd.answers import EventType, Header, WatchEvent
+from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
     from etcdpilot.features.keys.changing import Imported
     from etcdpilot.features.keys.differences import DifferenceKind, KeyDifference
-    from etcdpilot.features.keys.reading import Lost
+    from etcdpilot.features.keys.reading import CompactedGap
     from etcdpilot.features.keys.tree import Branch
 
 LONGEST_LINE = 160
@@ -88,7 +89,7 @@ def header_document(header: Header) -> dict[str, int]:
     }
 
 
-def event_text(event: WatchEvent | Lost, *, secrets: bool, stamp: str) -> Iterator[str]:
+def event_text(event: WatchEvent | CompactedGap, *, secrets: bool, stamp: str) -> Iterator[str]:
     if not isinstance(event, WatchEvent):
         yield click.style(lost_text(event), fg="yellow")
         return
@@ -106,14 +107,14 @@ def event_text(event: WatchEvent | Lost, *, secrets: bool, stamp: str) -> Iterat
         yield from (f"  {line}" for line in lines)
 
 
-def lost_text(lost: Lost) -> str:
+def lost_text(lost: CompactedGap) -> str:
     return (
         f"! revisions {lost.since} to {lost.until - 1} were compacted, so their changes cannot be shown. "
         f"Continuing from {lost.until}."
     )
 
 
-def event_document(event: WatchEvent | Lost, *, secrets: bool) -> dict[str, Any]:
+def event_document(event: WatchEvent | CompactedGap, *, secrets: bool) -> dict[str, Any]:
     if not isinstance(event, WatchEvent):
         return {"type": "COMPACTED", "from": event.since, "compact_revision": event.until}
     gone = event.type is EventType.DELETE

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from yaml import Node
 
 from etcdpilot.features.lint.cluster_rules import host
-from etcdpilot.features.lint.fragments import Fragment, Kind
+from etcdpilot.features.lint.fragments import Fragment, FragmentKind
 from etcdpilot.features.lint.manifests import (
     BrokenYamlError,
     child,
@@ -55,7 +55,7 @@ def certificate_findings(texts: Texts) -> Iterator[LintFinding]:
     requests: list[Request] = []
     policies: list[tuple[Fragment, Node]] = []
     for fragment in texts.fragments:
-        if fragment.kind is not Kind.CFSSL:
+        if fragment.kind is not FragmentKind.CFSSL:
             continue
         try:
             nodes = parse(fragment)

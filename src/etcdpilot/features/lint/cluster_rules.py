@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from etcdpilot.features.lint.releases import Releases, failing, named
-from etcdpilot.features.lint.settings import EtcdStart, Setting, Source
+from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.features.lint.texts import Edit, LintFinding
 from etcdpilot.model.addresses import bracketed
 from etcdpilot.model.findings import Severity
@@ -294,4 +294,4 @@ def data_directory(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
 
 
 def _has_flags(start: EtcdStart) -> bool:
-    return any(each.source is Source.FLAG for each in start.settings)
+    return any(each.source is SettingSource.FLAG for each in start.settings)

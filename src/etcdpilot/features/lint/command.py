@@ -16,9 +16,10 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.text import clean, more_about, plural
+from etcdpilot.console.text import clean, more_about
 from etcdpilot.model.advice import UNSELECTED, remedy_fields
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.features.lint.releases import Releases

@@ -15,7 +15,7 @@ from etcdpilot.features.lint.texts import Document, Place
 from etcdpilot.model.etcd.etcd_options import option
 
 
-class Kind(Enum):
+class FragmentKind(Enum):
     UNIT = "a systemd unit"
     ENVIRONMENT = "an environment file"
     CONFIG = "a configuration file of etcd"
@@ -30,7 +30,7 @@ class Fragment:
     prompts that examples show before commands. `path`: where this part will be stored, if known."""
 
     document: Document
-    kind: Kind
+    kind: FragmentKind
     start: int
     end: int
     path: str
@@ -62,7 +62,7 @@ LOOSE = re.compile(
 EDITED = re.compile(r"(?:vim?|nano|cat|tee|#)[ \t]+(/[^\s]+)[ \t]*$")
 
 
-def file_kinds(documents: Iterable[Document]) -> dict[str, Kind]:
+def file_kinds(documents: Iterable[Document]) -> dict[str, FragmentKind]:
     """By name, for documents that are one thing as a whole."""
     return {
         document.name: each.kind
@@ -72,7 +72,7 @@ def file_kinds(documents: Iterable[Document]) -> dict[str, Kind]:
     }
 
 
-def fragments(document: Document, kind: Kind | None = None) -> tuple[Fragment, ...]:
+def fragments(document: Document, kind: FragmentKind | None = None) -> tuple[Fragment, ...]:
     """All parts that can be checked, in the order of the text. `kind`: what it was before a
     correction, which may have removed all that it was recognised by."""
     text = document.text
@@ -86,7 +86,7 @@ def fragments(document: Document, kind: Kind | None = None) -> tuple[Fragment, .
             found += _block(document, loose.start(), loose.end())
     else:
         kind = kind or _kind(text, document.name)
-        if kind is Kind.SHELL:
+        if kind is FragmentKind.SHELL:
             found = list(_script(document, text, 0, len(text), is_example=False))
         else:
             found = [Fragment(document, kind, 0, len(text), document.name, text)] if kind else []
@@ -97,7 +97,7 @@ def _block(document: Document, start: int, end: int) -> Iterator[Fragment]:
     """A block of Markdown. Often commands come first, and then the file that they open."""
     text = document.text
     kind = _kind(text[start:end], "")
-    if kind in (Kind.CONFIG, Kind.POD, Kind.CFSSL):
+    if kind in (FragmentKind.CONFIG, FragmentKind.POD, FragmentKind.CFSSL):
         yield Fragment(document, kind, start, end, "", text, is_example=True)
         return
     bare = _without_prompts(text, start, end)
@@ -117,12 +117,14 @@ def _block(document: Document, start: int, end: int) -> Iterator[Fragment]:
         )
         path = _path_before(text, start, variable.start())
         place = (variable.start(), variables_end)
-        yield Fragment(document, Kind.ENVIRONMENT, *place, path, text, is_example=True)
+        yield Fragment(document, FragmentKind.ENVIRONMENT, *place, path, text, is_example=True)
         if variables_end < end and not section:
             yield from _script(document, bare, variables_end, end, is_example=True)
     if section:
         path = _path_before(text, start, section.start())
-        yield Fragment(document, Kind.UNIT, section.start(), end, path, text, is_example=True)
+        yield Fragment(
+            document, FragmentKind.UNIT, section.start(), end, path, text, is_example=True
+        )
     if commands_end > start:
         yield from _script(document, bare, start, commands_end, is_example=True)
 
@@ -132,12 +134,12 @@ def _script(
 ) -> Iterator[Fragment]:
     """Commands, and the files that they write."""
     name = "" if is_example else document.name
-    yield Fragment(document, Kind.SHELL, start, end, name, text, is_example)
+    yield Fragment(document, FragmentKind.SHELL, start, end, name, text, is_example)
     scanner = Scanner(text, start, end)
     list(scanner.commands())
     for heredoc in scanner.heredocs:
         kind = _kind(document.text[heredoc.start : heredoc.end], heredoc.path)
-        if kind and kind is not Kind.SHELL:
+        if kind and kind is not FragmentKind.SHELL:
             place = (heredoc.start, heredoc.end)
             written = document.text if heredoc.is_literal else _as_written(document.text, *place)
             yield Fragment(document, kind, *place, heredoc.path, written, is_example)
@@ -149,28 +151,28 @@ def _as_written(text: str, start: int, end: int) -> str:
     return text[:start] + part + text[end:]
 
 
-def _kind(text: str, name: str) -> Kind | None:
+def _kind(text: str, name: str) -> FragmentKind | None:
     """What a text is. None for JSON and YAML about something else."""
     if SECTION.search(text) and (name.endswith((".service", ".conf")) or "ExecStart=" in text):
-        return Kind.UNIT
+        return FragmentKind.UNIT
     if text.lstrip().startswith("{"):
-        return Kind.CFSSL if re.search(r'"(?:signing|CN|hosts|key)"\s*:', text) else None
+        return FragmentKind.CFSSL if re.search(r'"(?:signing|CN|hosts|key)"\s*:', text) else None
     if re.search(r"^apiVersion:", text, re.MULTILINE) and re.search(
         r"^\s*containers:", text, re.MULTILINE
     ):
-        return Kind.POD
+        return FragmentKind.POD
     lines = [
         line for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#")
     ]
     keys = [found[1] for line in lines if (found := re.match(r"([a-z][a-z0-9-]*):(?:\s|$)", line))]
     known = [key for key in keys if option(key) or key.endswith("transport-security")]
     if set(known) - {"name"} and 2 * len(known) >= len(keys) and "members" not in keys:
-        return Kind.CONFIG
+        return FragmentKind.CONFIG
     if keys or name.endswith((".yaml", ".yml", ".json")):
         return None
     if lines and all(re.match(r"(?:export )?\w+=", line) for line in lines) and "ETCD_" in text:
-        return Kind.ENVIRONMENT
-    return Kind.SHELL
+        return FragmentKind.ENVIRONMENT
+    return FragmentKind.SHELL
 
 
 def _without_prompts(text: str, start: int, end: int) -> str:

@@ -10,7 +10,7 @@ import yaml
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
 from etcdpilot.features.lint.fragments import Fragment
-from etcdpilot.features.lint.settings import Setting, Source, known
+from etcdpilot.features.lint.settings import Setting, SettingSource, known
 from etcdpilot.features.lint.shell import Word
 from etcdpilot.features.lint.texts import Place
 from etcdpilot.libs.yaml_text import LOADER, require_small
@@ -111,7 +111,7 @@ def config_settings(fragment: Fragment, node: Node | None, section: str = "") ->
         yield Setting(
             name,
             known(text),
-            Source.CONFIG,
+            SettingSource.CONFIG,
             key,
             place,
             place_of(fragment, value),

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.features.lint.releases import Releases, named
-from etcdpilot.features.lint.settings import EtcdStart, Setting, Source
+from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind
@@ -53,7 +53,7 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             edits, remedy = (), f"{meant} is set as well. Keep one value, under that name."
         elif close in DESTRUCTIVE:
             edits, remedy = (), f"Remove it. As {meant}, it would {DESTRUCTIVE[close]}."
-        if setting.source is Source.FLAG:
+        if setting.source is SettingSource.FLAG:
             yield LintFinding(
                 "LINT-001",
                 Severity.ERROR,
@@ -75,7 +75,7 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
                 "Without the option, it is in a directory below the one in which etcd was started.",
                 f"Stop the member, move its data to {setting.value}, and write {meant}.",
             )
-        elif meant or setting.source is Source.CONFIG:
+        elif meant or setting.source is SettingSource.CONFIG:
             yield LintFinding(
                 "LINT-001",
                 Severity.WARNING,
@@ -120,7 +120,7 @@ def missing_in_some_releases(start: EtcdStart, releases: Releases) -> Iterator[L
         bad = tuple(one for one in releases if not available(setting.option, one))
         if not bad or (suitable and bad[-1] < suitable[-1]):
             continue
-        ignored = setting.source is not Source.FLAG
+        ignored = setting.source is not SettingSource.FLAG
         outcome = "ignores" if ignored else "does not start with"
         yield LintFinding(
             "LINT-001",
@@ -166,10 +166,10 @@ def _as_gates(known: list[Setting], release: Version) -> tuple[Edit, ...]:
         or (BY_NAME[each.option].gate and not available(each.option, release))
     ]
     together = translated({each.option: each.value or "true" for each in gates}, release)
-    separator = ": " if gates[0].source is Source.CONFIG else "="
+    separator = ": " if gates[0].source is SettingSource.CONFIG else "="
     text = f"{spelled(gates[0], 'feature-gates')}{separator}{together['feature-gates']}"
     first = gates[0]
-    place = first.place if first.source is Source.CONFIG else _without_quotes(first.place)
+    place = first.place if first.source is SettingSource.CONFIG else _without_quotes(first.place)
     return (Edit(place, text), *(each.removal for each in gates[1:]))
 
 
@@ -184,7 +184,7 @@ def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         found = option(setting.option)
         if found is None or setting.value is None or (setting.value == "" and found.default == ""):
             continue
-        if setting.value == "" and setting.source is Source.VARIABLE:
+        if setting.value == "" and setting.source is SettingSource.VARIABLE:
             continue  # as if it were not set
         bad = tuple(one for one in releases if native_problem(setting, one)[0])
         if bad:
@@ -207,7 +207,11 @@ def native_problem(setting: Setting, release: Version) -> tuple[str, str]:
     value = setting.value or ""
     if found.kind is OptionKind.PATH or found.name == "log-rotation-config-json":
         return "", ""
-    if setting.source is Source.CONFIG and found.kind is OptionKind.DURATION and value.isdigit():
+    if (
+        setting.source is SettingSource.CONFIG
+        and found.kind is OptionKind.DURATION
+        and value.isdigit()
+    ):
         return "", ""  # nanoseconds
     try:
         wanted = check_value(found, value, release)
@@ -221,7 +225,7 @@ def native_problem(setting: Setting, release: Version) -> tuple[str, str]:
         return f"is {value!r}, but etcd accepts a plain number only", wanted
     if found.kind is OptionKind.GATES and "=" not in value:
         return f"is {value!r}; a feature gate needs a value", wanted
-    if setting.source is Source.CONFIG:
+    if setting.source is SettingSource.CONFIG:
         return _type_problem(found, setting, wanted)
     return "", ""
 
@@ -268,7 +272,7 @@ def stray_words(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """Words that belong to no option, such as `true` in `--client-cert-auth true`."""
     for place in start.strays:
         why = f"etcd stops with: '{place.text}' is not a valid flag."
-        flags = [each for each in start.settings if each.source is Source.FLAG]
+        flags = [each for each in start.settings if each.source is SettingSource.FLAG]
         earlier = [each for each in flags if each.place.end <= place.start]
         before = earlier[-1] if earlier else None
         if before and place.text in GO_BOOLEANS and _is_next(before.place, place):
@@ -292,11 +296,11 @@ def _is_next(one: Place, other: Place) -> bool:
 def spelled(setting: Setting, name: str) -> str:
     """The name of an option, written as this setting is."""
     match setting.source:
-        case Source.FLAG:
+        case SettingSource.FLAG:
             return f"--{name}"
-        case Source.VARIABLE:
+        case SettingSource.VARIABLE:
             return "ETCD_" + name.upper().replace("-", "_")
-        case Source.CONFIG:
+        case SettingSource.CONFIG:
             return name.removeprefix("peer-") if setting.section.startswith("peer-") else name
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from yaml import Node
 
-from etcdpilot.features.lint.fragments import Fragment, Kind
+from etcdpilot.features.lint.fragments import Fragment, FragmentKind
 from etcdpilot.features.lint.manifests import (
     BrokenYamlError,
     child,
@@ -26,7 +26,7 @@ KEEPS_RUNNING = "/health?exclude=NOSPACE&serializable=true"
 
 def pod_findings(texts: Texts) -> Iterator[LintFinding]:
     for fragment in texts.fragments:
-        if fragment.kind is Kind.POD:
+        if fragment.kind is FragmentKind.POD:
             try:
                 trees = parse(fragment)
             except BrokenYamlError:

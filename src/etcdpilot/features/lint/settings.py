@@ -19,7 +19,7 @@ PLACEHOLDER = re.compile(r"[$`#{}<>…]|%[A-Za-z]|\.\.\.")
 WRITTEN_BY_ETCDPILOT = "# Written by etcdpilot"
 
 
-class Source(Enum):
+class SettingSource(Enum):
     FLAG = "flag"
     VARIABLE = "environment variable"
     CONFIG = "configuration file"
@@ -35,7 +35,7 @@ class Setting:
 
     option: str
     value: str | None
-    source: Source
+    source: SettingSource
     written: str
     place: Place
     value_place: Place
@@ -78,7 +78,7 @@ class EtcdStart:
     def find(self, name: str) -> Setting | None:
         """The setting that counts: flags come before variables, and the last flag wins."""
         found = [each for each in self.settings if each.option == name]
-        flags = [each for each in found if each.source is Source.FLAG]
+        flags = [each for each in found if each.source is SettingSource.FLAG]
         best = flags or found
         return best[-1] if best else None
 
@@ -105,9 +105,9 @@ class EtcdStart:
             return ()
         lines = self.settings[-1].place.whole_lines
         end = Place(lines.document, lines.end, lines.end)
-        if self.settings[-1].source is Source.CONFIG:
+        if self.settings[-1].source is SettingSource.CONFIG:
             return (Edit(end, f"{name}: {value}\n"),)
-        if self.settings[-1].source is Source.FLAG:  # in the manifest of a pod
+        if self.settings[-1].source is SettingSource.FLAG:  # in the manifest of a pod
             item = re.match(r"[ \t]*- (?=[\"']?-)", lines.text)
             return (Edit(end, f"{item[0]}--{name}={value}\n"),) if item else ()
         variable = "ETCD_" + name.upper().replace("-", "_")
@@ -156,7 +156,9 @@ def flags_in(
         complete = replaced(value.strip("\"'"), variables)
         value_place = _inside(fragment, last, value)
         place, whole = fragment.place(word.start, last.end), fragment.place(before.end, last.end)
-        found.append(Setting(name, complete, Source.FLAG, written, place, value_place, whole))
+        found.append(
+            Setting(name, complete, SettingSource.FLAG, written, place, value_place, whole)
+        )
         at += 1
     return found, strays, is_complete
 

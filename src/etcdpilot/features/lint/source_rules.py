@@ -6,9 +6,9 @@ import re
 from codecs import BOM_UTF8
 from collections.abc import Iterator
 
-from etcdpilot.features.lint.fragments import Kind
+from etcdpilot.features.lint.fragments import FragmentKind
 from etcdpilot.features.lint.releases import Releases, failing, named
-from etcdpilot.features.lint.settings import EtcdStart, Setting, Source
+from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.features.lint.starts import Texts
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
 from etcdpilot.features.lint.units import variables_in
@@ -19,10 +19,10 @@ SECURITY = ("cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "aut
 
 def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """Since 3.4, etcd does not start if a flag and a variable set the same option."""
-    flags = {each.option: each for each in start.settings if each.source is Source.FLAG}
+    flags = {each.option: each for each in start.settings if each.source is SettingSource.FLAG}
     for setting in start.settings:
         other = flags.get(setting.option)
-        if setting.source is Source.VARIABLE and other:
+        if setting.source is SettingSource.VARIABLE and other:
             is_passed_on = re.search(rf"\$[{{(]?{re.escape(setting.name)}\b", other.place.text)
             keep, going = ("variable", other) if is_passed_on else ("flag", setting)
             yield LintFinding(
@@ -35,7 +35,7 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 f"Keep the {keep}, and remove {going.written}.",
                 edits=(going.removal,),
             )
-        elif setting.source is Source.FLAG and other is not setting and other:
+        elif setting.source is SettingSource.FLAG and other is not setting and other:
             yield LintFinding(
                 "LINT-003",
                 Severity.WARNING,
@@ -63,7 +63,7 @@ def beside_a_configuration_file(start: EtcdStart, releases: Releases) -> Iterato
     if config is None or not config.value:
         return
     for setting in start.settings:
-        if setting.option != "config-file" and setting.source is not Source.CONFIG:
+        if setting.option != "config-file" and setting.source is not SettingSource.CONFIG:
             yield LintFinding(
                 "LINT-003",
                 Severity.ERROR,
@@ -80,7 +80,7 @@ def outside_their_section(start: EtcdStart, releases: Releases) -> Iterator[Lint
     """A configuration file has the options for TLS in two sections."""
     for setting in start.settings:
         name = setting.option.removeprefix("peer-")
-        if setting.source is Source.CONFIG and not setting.section and name in SECURITY:
+        if setting.source is SettingSource.CONFIG and not setting.section and name in SECURITY:
             part = "peer" if setting.option.startswith("peer-") else "client"
             yield LintFinding(
                 "LINT-003",
@@ -160,7 +160,9 @@ def exported_lines(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
 def marked_first_lines(texts: Texts) -> Iterator[LintFinding]:
     """Not corrected: the option would take effect, and it may be the data directory."""
     for fragment in texts.fragments:
-        if fragment.kind is Kind.ENVIRONMENT and fragment.document.saved.startswith(BOM_UTF8):
+        if fragment.kind is FragmentKind.ENVIRONMENT and fragment.document.saved.startswith(
+            BOM_UTF8
+        ):
             first = next(variables_in(fragment), None)
             if first is not None and first.place.line == 1:
                 yield LintFinding(

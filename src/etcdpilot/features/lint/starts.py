@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from yaml import MappingNode, Node
 
-from etcdpilot.features.lint.fragments import Fragment, Kind, fragments
+from etcdpilot.features.lint.fragments import Fragment, FragmentKind, fragments
 from etcdpilot.features.lint.manifests import (
     BrokenYamlError,
     child,
@@ -20,7 +20,7 @@ from etcdpilot.features.lint.manifests import (
     scalar,
     with_separator,
 )
-from etcdpilot.features.lint.settings import EtcdStart, Setting, Source, flags_in
+from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource, flags_in
 from etcdpilot.features.lint.shell import Scanner, ScriptCommand, Word
 from etcdpilot.features.lint.texts import Document, Statement
 from etcdpilot.features.lint.units import (
@@ -66,7 +66,7 @@ class Texts:
     broken: list[BrokenYamlError] = field(default_factory=list)
 
 
-def read(documents: Sequence[Document], kinds: Mapping[str, Kind] | None = None) -> Texts:
+def read(documents: Sequence[Document], kinds: Mapping[str, FragmentKind] | None = None) -> Texts:
     """Read all documents together: a unit and its environment file make one start. `kinds`: what
     documents are known to be, by their names."""
     found = Texts(tuple(documents))
@@ -77,19 +77,19 @@ def read(documents: Sequence[Document], kinds: Mapping[str, Kind] | None = None)
     )
     for fragment in found.fragments:
         match fragment.kind:
-            case Kind.UNIT:
+            case FragmentKind.UNIT:
                 unit = read_unit(fragment)
                 found.units.append(unit)
                 found.starts += unit_starts(unit, found.fragments)
-            case Kind.SHELL:
+            case FragmentKind.SHELL:
                 commands = list(shell_commands(fragment))
                 found.commands += commands
                 found.starts += [start for each in commands for start in shell_starts(each)]
-            case Kind.POD:
+            case FragmentKind.POD:
                 found.starts += pod_starts(fragment, found.broken)
-            case Kind.CONFIG | Kind.ENVIRONMENT:
+            case FragmentKind.CONFIG | FragmentKind.ENVIRONMENT:
                 found.starts += file_starts(fragment, found.broken)
-            case Kind.CFSSL:
+            case FragmentKind.CFSSL:
                 pass  # see certificate_rules
     return found
 
@@ -100,7 +100,9 @@ def unit_starts(unit: Unit, others: Sequence[Fragment]) -> Iterator[EtcdStart]:
     is_complete = True
     for entry in unit.all("EnvironmentFile"):
         path = entry.value.lstrip("-")
-        file = find_file(path, Kind.ENVIRONMENT, others) or unnamed_file(unit.fragment, others)
+        file = find_file(path, FragmentKind.ENVIRONMENT, others) or unnamed_file(
+            unit.fragment, others
+        )
         is_complete = is_complete and file is not None
         if file:
             settings += variables_in(file)
@@ -163,7 +165,7 @@ def pod_variable(fragment: Fragment, node: Node) -> Setting:
 
 
 def as_list_item(setting: Setting) -> Setting:
-    if setting.source is not Source.FLAG:
+    if setting.source is not SettingSource.FLAG:
         return setting
     return replace(setting, whole=with_separator(setting.place))
 
@@ -171,7 +173,7 @@ def as_list_item(setting: Setting) -> Setting:
 def file_starts(fragment: Fragment, broken: list[BrokenYamlError]) -> Iterator[EtcdStart]:
     """An environment file or a configuration file by itself."""
     place = fragment.place(fragment.start, fragment.start)
-    if fragment.kind is Kind.ENVIRONMENT:
+    if fragment.kind is FragmentKind.ENVIRONMENT:
         settings = tuple(variables_in(fragment))
         yield EtcdStart(fragment, place, settings, is_complete=False)
         return
@@ -207,7 +209,7 @@ def start_of(
     )
 
 
-def find_file(path: str, kind: Kind, others: Sequence[Fragment]) -> Fragment | None:
+def find_file(path: str, kind: FragmentKind, others: Sequence[Fragment]) -> Fragment | None:
     """The part with that path, or with the same file name in another directory."""
     name = path.rpartition("/")[2]
     same_kind = [each for each in others if each.kind is kind]
@@ -224,7 +226,7 @@ def unnamed_file(unit: Fragment, others: Sequence[Fragment]) -> Fragment | None:
         is_near = unit.is_example and each.document == unit.document and not each.path
         if (
             is_near
-            and each.kind is Kind.ENVIRONMENT
+            and each.kind is FragmentKind.ENVIRONMENT
             and "ETCD_LISTEN_" in each.text[each.start : each.end]
         ):
             return each

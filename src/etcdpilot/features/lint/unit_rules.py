@@ -6,7 +6,7 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from etcdpilot.features.lint.fragments import Kind
+from etcdpilot.features.lint.fragments import FragmentKind
 from etcdpilot.features.lint.settings import PLACEHOLDER, WRITTEN_BY_ETCDPILOT
 from etcdpilot.features.lint.starts import (
     ShellCommand,
@@ -16,7 +16,7 @@ from etcdpilot.features.lint.starts import (
     without_shell,
 )
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
-from etcdpilot.features.lint.units import Entry, Unit, command_words
+from etcdpilot.features.lint.units import Unit, UnitSetting, command_words
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Severity
 
@@ -37,7 +37,7 @@ def unit_findings(texts: Texts) -> Iterator[LintFinding]:
         yield from working_directory(unit, texts)
 
 
-def _starts_etcd(unit: Unit, entry: Entry) -> bool:
+def _starts_etcd(unit: Unit, entry: UnitSetting) -> bool:
     words = unwrapped(without_shell(unit.fragment, command_words(entry)))
     return starts_member(words)
 
@@ -85,7 +85,7 @@ def broken_lines(unit: Unit) -> Iterator[LintFinding]:
         )
 
 
-def shell_syntax(unit: Unit, start: Entry) -> Iterator[LintFinding]:
+def shell_syntax(unit: Unit, start: UnitSetting) -> Iterator[LintFinding]:
     """systemd starts programs without a shell."""
     words = command_words(start)
     if words and words[0].text.rpartition("/")[2] in ("sh", "bash"):
@@ -140,7 +140,7 @@ def own_conflict(unit: Unit) -> Iterator[LintFinding]:
 
 def environment_files(unit: Unit, texts: Texts) -> Iterator[LintFinding]:
     """In a guide, the unit should read the file that the guide writes."""
-    written = {each.path for each in texts.fragments if each.kind is Kind.ENVIRONMENT}
+    written = {each.path for each in texts.fragments if each.kind is FragmentKind.ENVIRONMENT}
     for entry in unit.all("EnvironmentFile"):
         path = entry.value.lstrip("-")
         name = path.rpartition("/")[2]

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from etcdpilot.features.lint.fragments import Fragment
-from etcdpilot.features.lint.settings import Setting, Source, known
+from etcdpilot.features.lint.settings import Setting, SettingSource, known
 from etcdpilot.features.lint.shell import Scanner, Word
 from etcdpilot.features.lint.texts import Place, Statement
 
@@ -16,7 +16,7 @@ COMMENT = re.compile(r"(?<=[ \t]\\)[ \t]+#.*")  # behind a backslash that was to
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class UnitSetting:
     """`Name=value` in a section of a unit."""
 
     section: str
@@ -33,22 +33,22 @@ class Unit:
     flags follow that systemd does not see as part of the command."""
 
     fragment: Fragment
-    entries: tuple[Entry, ...]
+    entries: tuple[UnitSetting, ...]
     joined: tuple[Place, ...]
     cut: tuple[Place, ...]
 
-    def find(self, name: str) -> Entry | None:
+    def find(self, name: str) -> UnitSetting | None:
         found = [entry for entry in self.entries if entry.name == name]
         return found[-1] if found else None
 
-    def all(self, name: str) -> list[Entry]:
+    def all(self, name: str) -> list[UnitSetting]:
         return [entry for entry in self.entries if entry.name == name]
 
 
 def read_unit(fragment: Fragment) -> Unit:
     """All settings. What belongs together but is written wrongly is read as it is meant."""
     text, at = fragment.text, fragment.start
-    entries: list[Entry] = []
+    entries: list[UnitSetting] = []
     joined: list[Place] = []
     cut: list[Place] = []
     section = ""
@@ -61,7 +61,7 @@ def read_unit(fragment: Fragment) -> Unit:
             end = _value_end(fragment, line_end, joined, cut if found[1] == "ExecStart" else None)
             start = at + found.end()
             entries.append(
-                Entry(
+                UnitSetting(
                     section,
                     found[1],
                     text[start:end].strip(),
@@ -106,7 +106,7 @@ def _line_end(text: str, start: int, end: int) -> int:
     return end if found < 0 else found
 
 
-def command_words(entry: Entry) -> tuple[Word, ...]:
+def command_words(entry: UnitSetting) -> tuple[Word, ...]:
     """The words of an ExecStart= line, over all its lines."""
     text = entry.text
     start, end = entry.value_place.start, entry.value_place.end
@@ -139,7 +139,7 @@ def variable_setting(
         name.removeprefix("ETCD_").lower().replace("_", "-") if name.startswith("ETCD_") else ""
     )
     return Setting(
-        option or name, known(value), Source.VARIABLE, written, place, value_place, whole
+        option or name, known(value), SettingSource.VARIABLE, written, place, value_place, whole
     )
 
 

@@ -14,9 +14,9 @@ from dataclasses import dataclass
 
 from yaml import MappingNode, Node, SequenceNode
 
-from etcdpilot.features.lint.fragments import Fragment, Kind
+from etcdpilot.features.lint.fragments import Fragment, FragmentKind
 from etcdpilot.features.lint.manifests import BrokenYamlError, items, parse, place_of, scalar
-from etcdpilot.features.lint.settings import Setting, Source
+from etcdpilot.features.lint.settings import Setting, SettingSource
 from etcdpilot.features.lint.shell import Scanner
 from etcdpilot.features.lint.starts import Texts
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
@@ -103,14 +103,14 @@ def require_variables_unused(before: Texts, after: Texts, corrected: list[Settin
     that has no flag for it."""
     defined = {each.name for each in settings_of(after)}
     for variable in corrected:
-        if variable.source is not Source.VARIABLE or variable.name in defined:
+        if variable.source is not SettingSource.VARIABLE or variable.name in defined:
             continue
         used = re.compile(rf"\$[{{(]?{re.escape(variable.name)}\b")
         is_used = any(used.search(each.text) for part in after.fragments for each in contents(part))
         has_flag = {
             start.find(variable.option) != variable
             for start in before.starts
-            if variable in start.settings and start.fragment.kind is not Kind.ENVIRONMENT
+            if variable in start.settings and start.fragment.kind is not FragmentKind.ENVIRONMENT
         }
         if is_used or len(has_flag) > 1:
             name = variable.place.document.name
@@ -143,17 +143,17 @@ def require_same_contents(
 
 def contents(fragment: Fragment) -> Iterator[Content]:
     match fragment.kind:
-        case Kind.UNIT:
+        case FragmentKind.UNIT:
             yield from unit_contents(fragment)
-        case Kind.ENVIRONMENT:
+        case FragmentKind.ENVIRONMENT:
             for each in variables_in(fragment):
                 yield Content(each.place.text, each.place)
-        case Kind.SHELL:
+        case FragmentKind.SHELL:
             for command in Scanner(fragment.text, fragment.start, fragment.end).commands():
                 for word in command.words:
                     if word.text != "export":  # it goes with its last variable
                         yield Content(word.text, fragment.place(word.start, word.end))
-        case Kind.CONFIG | Kind.POD | Kind.CFSSL:
+        case FragmentKind.CONFIG | FragmentKind.POD | FragmentKind.CFSSL:
             with suppress(BrokenYamlError):  # then all its contents are missing
                 for tree in parse(fragment):
                     yield from values(fragment, tree, "", place_of(fragment, tree))

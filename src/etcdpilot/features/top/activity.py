@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from etcdpilot.console.status import ago
 from etcdpilot.model.plans.runs import RecordedRun
+from etcdpilot.model.units import briefly
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import runs
 
@@ -16,8 +16,8 @@ def activity(state: StateFolder, now: datetime) -> str:
     if run is None:
         return ""
     if run.running:
-        return f"{run.command}{present_step(run)}, for {ago(now - run.began)} ({run.by})"
-    since = ago(now - (run.ended or run.began))
+        return f"{run.command}{present_step(run)}, for {briefly(now - run.began)} ({run.by})"
+    since = briefly(now - (run.ended or run.began))
     if run.interrupted:
         return f"{run.command} was interrupted {since} ago. To finish it, run it again."
     if run.error is not None:

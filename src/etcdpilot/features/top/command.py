@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rich.live import Live
 
     from etcdpilot.features.top.rates import View
-    from etcdpilot.features.top.sampling import Sample
+    from etcdpilot.features.top.sampling import TopSample
     from etcdpilot.workflows.opening import ClusterContext
 
 Chosen = SelectedCluster | ExternalCluster
@@ -77,7 +77,7 @@ class Watching:
         from etcdpilot.features.top.sampling import WriteCounter
 
         self._context = context
-        self._samples: deque[Sample] = deque(maxlen=SAMPLES)
+        self._samples: deque[TopSample] = deque(maxlen=SAMPLES)
         self._sizes = list(context.state.read(SIZES))
         self._counter = WriteCounter(time.monotonic())
         self._counting: asyncio.Task[None] | None = None

@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.forecast import days_until_full, growth
-from etcdpilot.features.top.sampling import MemberSample, PrefixWrites, Sample
+from etcdpilot.features.top.sampling import MemberSample, PrefixWrites, TopSample
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberMetrics
@@ -64,8 +64,8 @@ class View:
 
 def view_of(
     name: str,
-    earlier: Sample,
-    now: Sample,
+    earlier: TopSample,
+    now: TopSample,
     writes: tuple[PrefixWrites, ...],
     sizes: Sizes,
     *,
@@ -96,7 +96,7 @@ def view_of(
     )
 
 
-def member_view(member: MemberSample, earlier: Sample, now: Sample) -> MemberView:
+def member_view(member: MemberSample, earlier: TopSample, now: TopSample) -> MemberView:
     if isinstance(member.status, Unknown):
         return MemberView(member.name, "down", member.status.why)
     status = member.status.value
@@ -136,7 +136,7 @@ def member_view(member: MemberSample, earlier: Sample, now: Sample) -> MemberVie
     )
 
 
-def metrics_before(member: MemberSample, earlier: Sample) -> MemberMetrics | None:
+def metrics_before(member: MemberSample, earlier: TopSample) -> MemberMetrics | None:
     """None if its process has started since then: it counts from 0 again."""
     before = earlier.member(member.name)
     if before is None or not isinstance(before.metrics, Known):
@@ -152,7 +152,7 @@ def new_requests(now: MemberMetrics, before: MemberMetrics) -> Iterator[tuple[st
         yield method, number - known.get(method, 0)
 
 
-def requests_between(earlier: Sample, now: Sample) -> tuple[tuple[str, float], ...]:
+def requests_between(earlier: TopSample, now: TopSample) -> tuple[tuple[str, float], ...]:
     """By method, of all members together, the most frequent first."""
     seconds = (now.at - earlier.at).total_seconds()
     found: Counter[str] = Counter()
@@ -163,7 +163,7 @@ def requests_between(earlier: Sample, now: Sample) -> tuple[tuple[str, float], .
     return tuple((method, number / seconds) for method, number in found.most_common() if number)
 
 
-def used_by(sample: Sample) -> int:
+def used_by(sample: TopSample) -> int:
     """Bytes in use in the fullest database."""
     statuses = (each.status.value for each in sample.members if isinstance(each.status, Known))
     return max((status.db_size_in_use for status in statuses), default=0)

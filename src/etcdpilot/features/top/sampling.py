@@ -39,7 +39,7 @@ class MemberSample:
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class TopSample:
     at: datetime
     members: tuple[MemberSample, ...]
 
@@ -47,7 +47,7 @@ class Sample:
         return next((each for each in self.members if each.name == name), None)
 
 
-async def take_sample(connection: ClusterConnection) -> Sample:
+async def take_sample(connection: ClusterConnection) -> TopSample:
     context, client = context_of(connection), connection.client()
 
     async def of(name: str) -> MemberSample:
@@ -61,7 +61,7 @@ async def take_sample(connection: ClusterConnection) -> Sample:
         return MemberSample(name, status, read, read_page(metrics, read_metrics))
 
     members = await asyncio.gather(*(of(name) for name in sorted(connection.endpoints)))
-    return Sample(datetime.now(UTC), tuple(members))
+    return TopSample(datetime.now(UTC), tuple(members))
 
 
 async def timed_read(pinned: Client) -> Known[float] | Unknown:

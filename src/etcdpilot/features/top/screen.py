@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from rich.text import Text
 
 from etcdpilot.console.status import quorum_text
-from etcdpilot.console.text import clean, plural, printable, size
+from etcdpilot.console.text import clean, printable
 from etcdpilot.diagnosing.thresholds import (
     QUOTA_ERROR,
     QUOTA_WARNING,
@@ -17,6 +17,7 @@ from etcdpilot.diagnosing.thresholds import (
 )
 from etcdpilot.features.top.rates import MemberView, View
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.units import milliseconds, plural, size
 
 GOOD, WARNING, BAD, FAINT, HEAD = "green", "yellow", "bold red", "dim", "bold"
 BESIDE = 100  # columns from which on requests and writes are side by side
@@ -64,7 +65,7 @@ def member_lines(view: View, width: int) -> Iterator[Text]:
     columns = (
         Column("MEMBER", name, lambda each: (clean(each.name), "")),
         Column("STATE", 9, lambda each: (each.state, GOOD if each.works else BAD)),
-        Column("READ", -8, lambda each: (milliseconds(each.read), "")),
+        Column("READ", -8, lambda each: (latency(each.read), "")),
         Column("LOG", -8, lambda each: timed(each.log, RECOMMENDED_SYNC)),
         Column("COMMIT", -8, lambda each: timed(each.commit, RECOMMENDED_COMMIT)),
         Column("DATABASE", -10, database),
@@ -101,7 +102,7 @@ def row(cells: Sequence[tuple[str, int, str]]) -> Text:
 
 
 def timed(seconds: float | None, limit: float) -> Cell:
-    return milliseconds(seconds), WARNING if seconds is not None and seconds > 2 * limit else ""
+    return latency(seconds), WARNING if seconds is not None and seconds > 2 * limit else ""
 
 
 def database(member: MemberView) -> Cell:
@@ -118,12 +119,12 @@ def quota(member: MemberView) -> Cell:
     return share(used), style
 
 
-def milliseconds(seconds: float | None) -> str:
+def latency(seconds: float | None) -> str:
     if seconds is None:
         return "-"
     if math.isinf(seconds):
         return "> 8 s"
-    return f"{seconds * 1000:.0f} ms"
+    return milliseconds(seconds)
 
 
 def per_second(rate: float | None) -> str:

@@ -6,8 +6,8 @@ from etcdpilot.libs.gotemplate import kinds
 from etcdpilot.libs.gotemplate.errors import FunctionError
 from etcdpilot.libs.gotemplate.kinds import GoType, Kind, assignable, may_be_nil
 from etcdpilot.libs.gotemplate.values import (
+    Boxed,
     Func,
-    Held,
     Mapped,
     Sequenced,
     Typed,
@@ -66,7 +66,7 @@ def _place(place: Value, capacity: int) -> int:
     """An index as a number. As in Go, the capacity itself is allowed here, and refused later."""
     if is_nothing(place):
         raise FunctionError("cannot index slice/array with nil")
-    if type(place) is Held:
+    if type(place) is Boxed:
         raise FunctionError(f"cannot index slice/array with type {kinds.ANY.text}")
     of = type_of(place)
     if of.kind not in kinds.INTEGERS:
@@ -95,7 +95,7 @@ def prepared(value: Value, wanted: GoType) -> Value:
 def slice_(item: Value, *places: Value) -> Value:
     """`slice x 1 2` is x[1:2], `slice x 1 2 3` is x[1:2:3]. A number inside an interface is
     refused, as Go does."""
-    item, places = unheld(item), tuple(Held(None) if place is None else place for place in places)
+    item, places = unheld(item), tuple(Boxed(None) if place is None else place for place in places)
     if is_nothing(item):
         raise FunctionError("slice of untyped nil")
     item, is_nil = indirect(item)

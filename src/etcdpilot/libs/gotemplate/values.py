@@ -81,7 +81,7 @@ class Func:
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
+class Boxed:
     """A value inside an `interface{}`: only while a chain of fields is walked, and for the elements
     of a range.
 
@@ -93,11 +93,11 @@ class Held:
 
 def held(value: Value, of: GoType | None) -> Value:
     """An element of a container whose elements have this type."""
-    return Held(value) if of is kinds.ANY and value is not None else value
+    return Boxed(value) if of is kinds.ANY and value is not None else value
 
 
 def unheld(value: Value) -> Value:
-    return value.value if type(value) is Held else value
+    return value.value if type(value) is Boxed else value
 
 
 def strings(items: Sequence[str]) -> Sequenced:

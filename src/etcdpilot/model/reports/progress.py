@@ -9,7 +9,7 @@ from etcdpilot.libs.values import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class DownloadProgress:
     """`done` and `total`: in bytes, or 0 if unknown. Parts of one download are added up."""
 
     what: str
@@ -18,25 +18,25 @@ class Progress:
     part: str = ""
 
 
-Listener = Callable[[Progress | None], None]  # None: everything has finished
+Listener = Callable[[DownloadProgress | None], None]  # None: everything has finished
 
 
-def ignore(progress: Progress | None) -> None:
+def ignore(progress: DownloadProgress | None) -> None:
     return
 
 
 listener: ContextVar[Listener] = ContextVar("listener", default=ignore)
 
 
-def report(progress: Progress | None) -> None:
+def report(progress: DownloadProgress | None) -> None:
     listener.get()(progress)
 
 
-def reported(pieces: Iterable[bytes], progress: Progress) -> Iterator[bytes]:
+def reported(pieces: Iterable[bytes], progress: DownloadProgress) -> Iterator[bytes]:
     """The same pieces; each is reported when the next one is asked for."""
     done = 0
     for piece in pieces:
-        report(Progress(progress.what, done, progress.total, progress.part))
+        report(DownloadProgress(progress.what, done, progress.total, progress.part))
         yield piece
         done += len(piece)
-    report(Progress(progress.what, done, progress.total, progress.part))
+    report(DownloadProgress(progress.what, done, progress.total, progress.part))

@@ -10,7 +10,7 @@ from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.backups import backups_document
-from etcdpilot.console.text import plural, printable, size
+from etcdpilot.console.text import printable
 from etcdpilot.features.dashboard.actions import Action
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import (
@@ -24,6 +24,7 @@ from etcdpilot.features.dashboard.layout import (
     when,
 )
 from etcdpilot.model.advice import Command
+from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -131,7 +132,7 @@ def calendar(backups: tuple[Manifest, ...]) -> Html:
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class BackupChanges:
     """`changes`: keys, and whether they were added, changed or deleted since the backup; the first
     of them. `folders`: the number of keys in the backup."""
 
@@ -141,7 +142,7 @@ class Comparison:
 
 
 async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> Page:
-    async def find_out() -> Comparison:
+    async def find_out() -> BackupChanges:
         from etcdpilot.backups.checking import snapshot_named
 
         async with (
@@ -152,7 +153,7 @@ async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> P
 
     found = await cluster.questions.ask(("backup", name), find_out)
     command = Command("backup show {}", name)
-    if not isinstance(found, Comparison):
+    if not isinstance(found, BackupChanges):
         body, unknown = not_yet(found, "The backup is being read…", cluster)
         return Page(f"Backup {name}", [("backup", body)], unknown, command)
     restore = tag(
@@ -184,7 +185,7 @@ async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> P
     return Page(f"Backup {name}", [("backup", body)], document, command)
 
 
-async def compare(path: Path, client: Client) -> Comparison:
+async def compare(path: Path, client: Client) -> BackupChanges:
     """By the revisions at which keys were changed last. No value is read."""
     kept = await asyncio.to_thread(revisions_of, path)
     present: dict[bytes, int] = {}
@@ -193,7 +194,7 @@ async def compare(path: Path, client: Client) -> Comparison:
     changes = list(differences(kept, present))
     counts = Counter(word for _, word in changes)
     folders = Counter(folder_of(key) for key in kept)
-    return Comparison(
+    return BackupChanges(
         {word: counts[word] for word in ("added", "changed", "deleted")},
         tuple(changes[:SHOWN_KEYS]),
         tuple(folders.most_common(50)),

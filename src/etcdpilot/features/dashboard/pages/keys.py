@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote_to_bytes
 
-from etcdpilot.console.text import plural, printable, size
+from etcdpilot.console.text import printable
 from etcdpilot.console.values import read, value_lines
 from etcdpilot.etcd.txn import Aspect, If, Put
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -18,6 +18,7 @@ from etcdpilot.libs.kubernetes import read_stored
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
+from etcdpilot.model.units import plural, size
 from etcdpilot.observing.key_history import history
 
 if TYPE_CHECKING:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.documents import status_document
-from etcdpilot.console.text import size
 from etcdpilot.features.dashboard.actions import Action
 from etcdpilot.features.dashboard.html import Content, Html, tag
 from etcdpilot.features.dashboard.layout import (
@@ -20,6 +19,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.units import milliseconds, size
 from etcdpilot.workflows.upgrade import has_own_directory
 
 if TYPE_CHECKING:
@@ -100,11 +100,10 @@ def delay(found: MemberEvidence | None) -> str:
     if found is None or not isinstance(found.metrics, Known):
         return "?"
     histogram = found.metrics.value.wal_fsync
-    return milliseconds(histogram.at_most(0.99)) if histogram.count else "?"
-
-
-def milliseconds(seconds: float) -> str:
-    return f"{seconds * 1000:.0f} ms" if seconds < 1e6 else "very long"
+    if not histogram.count:
+        return "?"
+    seconds = histogram.at_most(0.99)
+    return milliseconds(seconds) if seconds < 1e6 else "very long"
 
 
 def action_links(row: MemberRow, cluster: WatchedCluster) -> Html:

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.console.diagnosis import diagnosis_document
 from etcdpilot.console.documents import status_document
-from etcdpilot.console.status import ago, quorum_text
-from etcdpilot.console.text import plural, size
+from etcdpilot.console.status import quorum_text
 from etcdpilot.diagnosing.forecast import days_until_full
 from etcdpilot.diagnosing.thresholds import QUOTA_ERROR, QUOTA_WARNING
 from etcdpilot.features.dashboard.html import Content, Html, tag
@@ -28,6 +27,7 @@ from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.units import briefly, plural, size
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -161,8 +161,8 @@ def backup_age(cluster: WatchedCluster) -> tuple[str, str, str, str]:
                 "warn",
             )
         age = datetime.now(UTC) - stored[-1].taken_at
-        return title, ago(age), "old", "good"
-    return title, ago(known.age), "old", "warn" if known.overdue else "good"
+        return title, briefly(age), "old", "good"
+    return title, briefly(known.age), "old", "warn" if known.overdue else "good"
 
 
 def certificate_days(cluster: WatchedCluster) -> tuple[str, str, str, str]:

@@ -7,7 +7,6 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.certificates import question_about_clients
-from etcdpilot.console.text import plural
 from etcdpilot.features.dashboard.actions import Action, continuation
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import (
@@ -20,11 +19,12 @@ from etcdpilot.features.dashboard.layout import (
     table,
     when,
 )
-from etcdpilot.features.dashboard.proposals import Planner, Proposal
+from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
 from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.plans.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress
+from etcdpilot.model.units import plural
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import read_run, runs
 
@@ -149,7 +149,7 @@ def states(plan: RecordedPlan, run: RecordedRun) -> Iterator[StepProgress]:
 # Before it is carried out
 
 
-def proposal_page(cluster: WatchedCluster, proposal: Proposal, *, changes: bool) -> Page:
+def proposal_page(cluster: WatchedCluster, proposal: PlanForAction, *, changes: bool) -> Page:
     action = proposal.action
     command = action.command
     if not changes:
@@ -183,7 +183,7 @@ def proposal_page(cluster: WatchedCluster, proposal: Proposal, *, changes: bool)
     )
 
 
-def approval(cluster: WatchedCluster, proposal: Proposal, plan: PlanOutline) -> Html:
+def approval(cluster: WatchedCluster, proposal: PlanForAction, plan: PlanOutline) -> Html:
     hidden = [
         tag("input", type="hidden", name=name, value=value)
         for name, value in (

@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.console.text import plural, printable, size
+from etcdpilot.console.text import printable
 from etcdpilot.features.dashboard.actions import Action
 from etcdpilot.features.dashboard.charts import Axis, bar, line_graph
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -16,6 +16,7 @@ from etcdpilot.features.dashboard.pages.keys import keys_address
 from etcdpilot.features.dashboard.pages.overview import quota_forecast, quota_of
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import Client

@@ -11,13 +11,13 @@ from datetime import datetime
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.text import plural, size
 from etcdpilot.features.dashboard.changes import Happening
 from etcdpilot.features.dashboard.charts import Axis, line_graph, marks
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, address, label, table
 from etcdpilot.features.dashboard.pages.plans import run_address
 from etcdpilot.model.advice import Command
+from etcdpilot.model.units import plural, size
 from etcdpilot.state.runs import runs
 
 if TYPE_CHECKING:
