@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import Client
+from etcdpilot.etcd.client import EtcdClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import WatchEvent
 from etcdpilot.testing.local_cluster import LocalCluster
@@ -36,7 +36,7 @@ class Writer:
     """Writes one key after another, each once. `acknowledged` has the numbers of those that etcd
     has confirmed."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: EtcdClient) -> None:
         self.client, self.tried = client, 0
         self.acknowledged: list[int] = []
 
@@ -55,7 +55,7 @@ class Writer:
                 await asyncio.sleep(0.01)
 
 
-async def watch(client: Client, seen: list[tuple[str, int]], stands: asyncio.Event) -> None:
+async def watch(client: EtcdClient, seen: list[tuple[str, int]], stands: asyncio.Event) -> None:
     async with client.watch(PREFIX, prefix=True) as events:
         stands.set()
         async for item in events:
@@ -63,7 +63,9 @@ async def watch(client: Client, seen: list[tuple[str, int]], stands: asyncio.Eve
                 seen.append((item.kv.key.decode(), item.revision))
 
 
-async def through(cluster: LocalCluster, harm: str) -> tuple[Writer, list[tuple[str, int]], Client]:
+async def through(
+    cluster: LocalCluster, harm: str
+) -> tuple[Writer, list[tuple[str, int]], EtcdClient]:
     client = cluster.client()
     writer = Writer(client)
     seen: list[tuple[str, int]] = []

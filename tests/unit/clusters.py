@@ -24,8 +24,8 @@ from etcdpilot.model.spec.cluster import (
     Ssh,
     Static,
     Subject,
-    Tls,
     TlsMode,
+    TlsSpec,
 )
 from etcdpilot.model.spec.issuers import own_issuer
 from etcdpilot.model.state.membership import Membership
@@ -36,7 +36,7 @@ from etcdpilot.rendering.options import InitialCluster
 
 PATHS = Paths("/etc/etcd", "/var/lib/etcd", "/usr/local/bin", "/etc/etcd/tls", "/etc/etcd/etcd.env")
 SERVICE = Service("etcd", ServiceStyle.ENV_FILE, "etcd", True, "/var/lib/etcd", ())
-TLS = Tls(
+TLS = TlsSpec(
     mode=TlsMode.MUTUAL,
     profile=Profile.PER_MEMBER,
     single_authority=False,

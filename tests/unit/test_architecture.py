@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 import typing
+from collections import Counter
 from pathlib import Path
 
 import click
@@ -262,3 +263,14 @@ def test_only_the_cluster_file_knows_which_source_of_certificates_a_cluster_has(
         ), path
         if place[0] in ("planning", "diagnosing") and path.name != "given.py":
             assert not re.search(r"\.provided_(files|authority)", text), path
+
+
+def test_no_two_classes_have_the_same_name():
+    """A search for the name finds one class, and the codec tags stored values with it."""
+    names = Counter(
+        node.name
+        for path in PACKAGE.rglob("*.py")
+        for node in ast.parse(path.read_text()).body
+        if isinstance(node, ast.ClassDef)
+    )
+    assert [name for name, times in names.items() if times > 1] == []

@@ -13,10 +13,10 @@ from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.rendering.consumer_commands import check_command
 from etcdpilot.rendering.consumer_settings import from_template, read_settings, with_settings
-from etcdpilot.rendering.consumers import ClientAccess
+from etcdpilot.rendering.consumers import ConsumerAccess
 
 NEW = ("https://10.0.1.11:2379", "https://10.0.1.12:2379", "https://10.0.1.13:2379")
-ACCESS = ClientAccess(NEW, "/pki/ca.crt", "/pki/etcd.crt", "/pki/etcd.key")
+ACCESS = ConsumerAccess(NEW, "/pki/ca.crt", "/pki/etcd.crt", "/pki/etcd.key")
 
 KUBEADM = """\
 apiVersion: v1
@@ -118,7 +118,7 @@ def test_other_settings_and_comments_are_kept(program: Program, text: str):
 
 def test_endpoints_in_another_order_are_not_changed():
     text = with_settings(Program.PATRONI, PATRONI, ACCESS)
-    turned = ClientAccess(NEW[::-1], *ACCESS.paths)
+    turned = ConsumerAccess(NEW[::-1], *ACCESS.paths)
     assert with_settings(Program.PATRONI, text, turned) == text
 
 

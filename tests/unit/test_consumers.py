@@ -10,10 +10,10 @@ import yaml
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.rendering.consumer_settings import read_settings
-from etcdpilot.rendering.consumers import ClientAccess, consumer_lines, too_old_for
+from etcdpilot.rendering.consumers import ConsumerAccess, consumer_lines, too_old_for
 
 URLS = ("https://10.0.1.10:2379", "https://10.0.1.11:2379")
-SECURE = ClientAccess(URLS, "/pki/ca.crt", "/pki/client.crt", "/pki/client.key")
+SECURE = ConsumerAccess(URLS, "/pki/ca.crt", "/pki/client.crt", "/pki/client.key")
 
 
 def test_kube_apiserver_gets_all_servers_and_the_certificate_parameters():
@@ -32,7 +32,7 @@ def test_flannel_gets_its_prefix_too():
 
 
 def test_without_tls_there_are_no_certificate_parameters():
-    assert consumer_lines(Program.KUBE_APISERVER, ClientAccess(("http://127.0.0.1:2379",))) == (
+    assert consumer_lines(Program.KUBE_APISERVER, ConsumerAccess(("http://127.0.0.1:2379",))) == (
         "--etcd-servers=http://127.0.0.1:2379",
     )
 

@@ -23,7 +23,7 @@ from etcdpilot.features.dashboard import command
 from etcdpilot.features.dashboard.access import LINK_SECONDS, Logins, user_of
 from etcdpilot.features.dashboard.actions import (
     TITLES,
-    Action,
+    DashboardAction,
     action_of,
     continuation,
     suggested_action,
@@ -383,7 +383,7 @@ def test_secrets_are_shown_only_on_request(cluster: WatchedCluster, show: str) -
 
 @pytest.mark.parametrize("do", TITLES)
 def test_every_action_shows_a_command_that_exists(do: str) -> None:
-    action = Action(do, "etcd-1", version="3.6.17", backup="latest", phase="trusted")
+    action = DashboardAction(do, "etcd-1", version="3.6.17", backup="latest", phase="trusted")
     words = list(action.command.words)
     command: click.Command = main
     with click.Context(main, obj={"file": None, "state": None, "output": None}) as context:
@@ -396,7 +396,7 @@ def test_every_action_shows_a_command_that_exists(do: str) -> None:
 
 @pytest.mark.parametrize("do", ["apply", "replace", "remove", "move-leader", "restart", "defrag"])
 def test_a_command_in_a_finding_links_to_its_plan(do: str) -> None:
-    found = action_of(Action(do, "etcd-1").command)
+    found = action_of(DashboardAction(do, "etcd-1").command)
     assert found is not None and found.do == do
 
 
@@ -411,13 +411,13 @@ def test_after_an_interrupted_restart_only_the_other_members_are_restarted(tmp_p
     record.note(Started(2, steps[1]))
     record.end(KeyboardInterrupt())
     (run,) = runs(state.root)
-    assert continuation(run) == Action("restart", "etcd-1,etcd-2")
+    assert continuation(run) == DashboardAction("restart", "etcd-1,etcd-2")
 
 
 def test_a_page_offers_no_plan_for_a_command_that_lacks_a_name() -> None:
     assert suggested_action("Add two members: " + Command("member add NAME HOST")) is None
     assert suggested_action(Remedy("Replace it:", Command("member replace NAME"))) is None
-    assert suggested_action("Write it: " + Command("apply")) == Action("apply")
+    assert suggested_action("Write it: " + Command("apply")) == DashboardAction("apply")
 
 
 async def test_a_plan_is_shown_with_its_steps_and_quorum_before_approval(
@@ -425,7 +425,7 @@ async def test_a_plan_is_shown_with_its_steps_and_quorum_before_approval(
 ) -> None:
     planner = browser.dashboard.planners["prod"]
     steps = planned_steps([RestartMember("etcd-1", "it was requested")], WELL)
-    action = Action("restart", "etcd-1")
+    action = DashboardAction("restart", "etcd-1")
     proposal = planner.propose(action)
     assert proposal.making is not None
     await proposal.making
@@ -446,7 +446,7 @@ def test_an_approval_is_for_the_contents_of_files_but_not_for_the_words_of_reaso
 
 
 def test_a_plan_that_is_not_ready_cannot_be_approved() -> None:
-    assert not PlanForAction(Action("apply")).may_be_approved
+    assert not PlanForAction(DashboardAction("apply")).may_be_approved
 
 
 # Samples

@@ -12,7 +12,7 @@ import pytest
 
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.features.dashboard import proposals
-from etcdpilot.features.dashboard.actions import Action
+from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.plans import approval, run_page
@@ -38,7 +38,7 @@ STEP = RestartMember("etcd-1", "it was requested")
 WELL = Membership.from_states(dict.fromkeys(("etcd-0", "etcd-1", "etcd-2"), MemberState.VOTING))
 PLAN = Plan("prod", WELL, tuple(planned_steps([STEP], WELL)))
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
-RESTART = Action("restart", "etcd-1")
+RESTART = DashboardAction("restart", "etcd-1")
 
 
 @pytest.fixture
@@ -69,7 +69,7 @@ def test_a_plan_removes_a_voter_only_if_the_user_has_chosen_this_member() -> Non
     plan, context = scenario.cluster.plan(), cast(ClusterContext, None)
     with pytest.raises(Refused, match="c would leave the cluster"):
         asyncio.run(Approving(digest(plan)).ask(context, plan))
-    removes = Action("remove", "c").removes
+    removes = DashboardAction("remove", "c").removes
     asyncio.run(Approving(digest(plan), removes).ask(context, plan))
 
 
@@ -123,7 +123,9 @@ def test_before_the_next_phase_of_a_rotation_the_page_asks_about_programs(
     cluster: WatchedCluster, phase: RotationPhase, question: str
 ) -> None:
     assert cluster.root is not None
-    proposal = PlanForAction(Action("rotate-ca", phase="done"), outline(PLAN), digest(PLAN))
+    proposal = PlanForAction(
+        DashboardAction("rotate-ca", phase="done"), outline(PLAN), digest(PLAN)
+    )
     assert question not in approval(cluster, proposal, outline(PLAN))
     note_rotation(writing(cluster.root), Rotation(phase, ("1", "2")))
     assert question in approval(cluster, proposal, outline(PLAN))

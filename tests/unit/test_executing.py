@@ -49,9 +49,9 @@ from etcdpilot.workflows.ca_rotation import CaRotation
 from etcdpilot.workflows.destroy import Destruction, require_all_reached
 from etcdpilot.workflows.execute import (
     Change,
+    ChangeOutcome,
     CurrentFile,
     Goal,
-    Outcome,
     execute,
     require_complete,
 )
@@ -201,9 +201,9 @@ async def test_a_change_is_complete_if_the_plan_that_was_carried_out_is(
 def test_an_apply_that_leaves_steps_to_do_ends_with_an_error(file: Path) -> None:
     wanted, _ = cluster_file.interpret(file.read_text(), file)
     agreed = plan_of(WELL, STEP)
-    require_complete(Outcome(wanted, agreed, agreed, 1))
+    require_complete(ChangeOutcome(wanted, agreed, agreed, 1))
     with pytest.raises(StalePlanError, match="needs more"):
-        require_complete(Outcome(wanted, agreed, agreed, 1, remaining=plan_of(WELL, STEP)))
+        require_complete(ChangeOutcome(wanted, agreed, agreed, 1, remaining=plan_of(WELL, STEP)))
 
 
 async def test_a_member_that_a_restore_has_left_out_can_be_replaced(
@@ -287,7 +287,7 @@ async def test_all_stages_of_a_change_run_under_one_lock(file: Path) -> None:
         await site.lock.confirm()
         return plan_of(WELL, STEP)
 
-    async def then(site: ClusterContext, outcome: Outcome) -> Change:
+    async def then(site: ClusterContext, outcome: ChangeOutcome) -> Change:
         with pytest.raises(Busy, match="migrate"):
             await execute(file, root, Change("restart"), Agreeing())
         return Change("migrate", plan=plan, goal=Goal.KEEP_HEALTHY)
@@ -308,7 +308,7 @@ async def test_a_declined_stage_records_nothing(file: Path) -> None:
     async def plan(site: ClusterContext) -> Plan:
         return plan_of(WELL, STEP)
 
-    async def then(site: ClusterContext, outcome: Outcome) -> Change:
+    async def then(site: ClusterContext, outcome: ChangeOutcome) -> Change:
         return Change("migrate", plan=planned, edit=edited)
 
     change = Change("migrate", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)

@@ -17,7 +17,7 @@ import pytest
 
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.applying.locking import ClusterLock, Moment, interrupted, locked_hosts
-from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, Lock, lock_state
+from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
 from etcdpilot.model.errors import HostFailed, LockLost, Refused
 from etcdpilot.model.plans.events import Event
 from etcdpilot.model.plans.plans import Plan
@@ -73,7 +73,7 @@ class LockingHost:
     reachable: bool = True
     asked: int = 0
 
-    async def acquire(self, lock: Lock, *, take_over: bool = True) -> LockState:
+    async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:
         self.reach()
         before = Holder(self.owner, int(self.silent), self.step) if self.owner else None
         if (
@@ -85,7 +85,7 @@ class LockingHost:
         self.owner, self.silent, self.step = lock.owner, 0.0, None
         return Ours(before)
 
-    async def renew(self, lock: Lock) -> LockState:
+    async def renew(self, lock: HostLock) -> LockState:
         self.reach()
         if not self.owner:
             return Free()
@@ -94,7 +94,7 @@ class LockingHost:
         self.silent, self.step = 0.0, lock.progress
         return Ours()
 
-    async def release(self, lock: Lock) -> None:
+    async def release(self, lock: HostLock) -> None:
         self.reach()
         if self.owner == lock.owner:
             self.owner = ""
@@ -131,7 +131,7 @@ class Hosts:
         return SimpleNamespace(host=host, wanted=SimpleNamespace(members=members, former=[]))
 
     async def locked(self, owner: str = "me") -> ClusterLock:
-        held = ClusterLock(self.cluster_hosts, Lock("prod", owner), ("a", "b", "c"), self.clock)
+        held = ClusterLock(self.cluster_hosts, HostLock("prod", owner), ("a", "b", "c"), self.clock)
         await held.acquire(Moment.now(self.clock))
         return held
 
@@ -290,7 +290,7 @@ async def test_the_lock_is_released_however_a_command_ends(
     hosts: Hosts, ending: BaseException | None
 ) -> None:
     with suppress(Refused, asyncio.CancelledError):
-        async with locked_hosts(hosts.cluster_hosts, Lock("prod", "me"), hosts.clock):
+        async with locked_hosts(hosts.cluster_hosts, HostLock("prod", "me"), hosts.clock):
             assert hosts.owners == ["me"] * 3
             if ending is not None:
                 raise ending
@@ -303,7 +303,7 @@ async def test_a_refused_command_says_who_holds_the_lock_for_how_long_and_at_whi
     hosts.b.owner, hosts.b.step = OTHER, REMOVING
     hosts.clock.wall = datetime.fromisoformat("2030-01-01T00:00:41+00:00").timestamp()
     with pytest.raises(Refused) as told:
-        async with locked_hosts(hosts.cluster_hosts, Lock("prod", "me"), hosts.clock):
+        async with locked_hosts(hosts.cluster_hosts, HostLock("prod", "me"), hosts.clock):
             pass
     assert OTHER in told.value.what
     assert "for 41 s and is at step 3/9 'remove etcd-2'" in told.value.why
@@ -318,7 +318,7 @@ async def test_if_most_members_may_be_lost_the_message_names_recover_quorum(
     hosts.b.reachable = hosts.c.reachable = False
     with pytest.raises(Refused, match="majority of the hosts") as told:
         async with locked_hosts(
-            hosts.cluster_hosts, Lock("prod", "me"), hosts.clock, voters=frozenset(voters)
+            hosts.cluster_hosts, HostLock("prod", "me"), hosts.clock, voters=frozenset(voters)
         ):
             pass
     assert told.value.remedy.endswith("etcdpilot recover quorum --lost b --lost c") is is_lost
@@ -332,7 +332,7 @@ async def test_the_suggestion_repeats_members_already_named_as_lost(
     with pytest.raises(Refused) as told:
         lost, voters = frozenset("b"), frozenset("abc")
         async with locked_hosts(
-            hosts.cluster_hosts, Lock("prod", "me"), hosts.clock, lost, voters=voters
+            hosts.cluster_hosts, HostLock("prod", "me"), hosts.clock, lost, voters=voters
         ):
             pass
     assert told.value.remedy.endswith("etcdpilot recover quorum --lost b --lost c")

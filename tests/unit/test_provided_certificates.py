@@ -14,7 +14,7 @@ from etcdpilot.console.plans import built_text
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Absent
 from etcdpilot.model.spec.certificates import AuthoritySpec
-from etcdpilot.model.spec.cluster import CertificateFiles, ClusterSpec, Tls
+from etcdpilot.model.spec.cluster import CertificateFiles, ClusterSpec, TlsSpec
 from etcdpilot.model.spec.files import LeafCertificate, ProvidedFile
 from etcdpilot.model.spec.given import GivenFiles, GivenObservation
 from etcdpilot.model.spec.issuers import given_issuer
@@ -49,7 +49,7 @@ GIVEN = (
 )
 
 
-def tls_of(text: str) -> Tls:
+def tls_of(text: str) -> TlsSpec:
     return load(f"{HEAD}tls: {{{text}}}\n{MEMBERS}", folder="/srv").spec.tls
 
 

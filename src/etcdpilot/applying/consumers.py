@@ -21,7 +21,7 @@ from etcdpilot.rendering.consumer_copies import copy_of, is_of_user, new_record
 from etcdpilot.rendering.consumer_files import known_authorities, password_user, trust_file
 from etcdpilot.rendering.consumer_settings import from_template, with_settings
 from etcdpilot.rendering.consumer_trust import combined_text
-from etcdpilot.rendering.consumers import ClientAccess
+from etcdpilot.rendering.consumers import ConsumerAccess
 from etcdpilot.state.clients import forget_clients
 from etcdpilot.state.records import ISSUED
 from etcdpilot.state.rotation import all_authorities
@@ -112,17 +112,17 @@ async def read_settings_file(consumer: ConsumerSpec, host: ConsumerHost) -> str:
     return found[0].text if found else ""
 
 
-def access_in(step: UpdateConsumer, consumer: ConsumerSpec, context: StepContext) -> ClientAccess:
+def access_in(step: UpdateConsumer, consumer: ConsumerSpec, context: StepContext) -> ConsumerAccess:
     """With the password of its user, which is not part of a plan."""
     user = password_user(consumer, context.wanted)
     if user is None:
-        return ClientAccess(step.urls, *step.paths)
+        return ConsumerAccess(step.urls, *step.paths)
     password = provide_password(context.state, user)
-    return ClientAccess(step.urls, *step.paths, user.name, password)
+    return ConsumerAccess(step.urls, *step.paths, user.name, password)
 
 
 def changed_settings(
-    access: ClientAccess, consumer: ConsumerSpec, before: str
+    access: ConsumerAccess, consumer: ConsumerSpec, before: str
 ) -> Iterator[FileToWrite]:
     """From the text that is there now: it may have been edited since the plan was made."""
     if not access.urls:

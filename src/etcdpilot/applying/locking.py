@@ -32,7 +32,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.hosts.lock import STALE_SECONDS, Lock
+from etcdpilot.hosts.lock import STALE_SECONDS, HostLock
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, HostFailed, LockLost, NotInCharge, Refused
 from etcdpilot.model.state.locks import (
@@ -104,7 +104,7 @@ class ClusterLock:
     def __init__(
         self,
         hosts: ClusterHosts,
-        lock: Lock,
+        lock: HostLock,
         names: tuple[str, ...],
         clock: Clock,
         *,
@@ -117,7 +117,7 @@ class ClusterLock:
         self.before: Holder | None = None  # who held it and had stopped
         self._hosts, self._clock, self._expires = hosts, clock, expires
         self._voters, self._without = voters, without
-        self._lock = Lock(lock.cluster, lock.owner, self.require, controller=lock.controller)
+        self._lock = HostLock(lock.cluster, lock.owner, self.require, controller=lock.controller)
         self._confirmed = Moment.now(clock)
         self._restarted: set[str] = set()  # hosts that have no lock any more
         self._returned: set[str] = set()  # those that got it back, and do not count yet
@@ -309,7 +309,7 @@ class ClusterLock:
 @asynccontextmanager
 async def locked_hosts(
     hosts: ClusterHosts,
-    lock: Lock,
+    lock: HostLock,
     clock: Clock,
     without: frozenset[str] = frozenset(),
     *,

@@ -28,14 +28,14 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import Client
+    from etcdpilot.etcd.client import EtcdClient
 
 CALL_SECONDS = 60.0
 SPREAD, NEWEST = 64, 16  # records of a sample: from all revisions, and from the last ones
 
 
 async def compared_with(
-    member: Client,
+    member: EtcdClient,
     verdict: Verdict,
     path: Path,
     *,
@@ -62,14 +62,16 @@ async def compared_with(
         return replace(verdict, notes=(*verdict.notes, note))
 
 
-async def hash_of_member(member: Client, revision: int, seconds: float = CALL_SECONDS) -> KeysHash:
+async def hash_of_member(
+    member: EtcdClient, revision: int, seconds: float = CALL_SECONDS
+) -> KeysHash:
     """The member commits nothing meanwhile."""
     answer = await member.maintenance.hash_of_keys(revision, timeout=seconds)
     return KeysHash(answer.hash, answer.revision, answer.compact_revision)
 
 
 async def by_hash(
-    member: Client, verdict: Verdict, path: Path, revision: int, arrival: Arrival | None
+    member: EtcdClient, verdict: Verdict, path: Path, revision: int, arrival: Arrival | None
 ) -> Verdict:
     live = await hash_of_member(member, revision)
     if verdict.hash_of_keys == live:
@@ -90,7 +92,7 @@ def judged(verdict: Verdict, how: KeysCompared, difference: str) -> Verdict:
     return replace(verdict, faults=faults, keys_compared=how)
 
 
-async def present_keys(member: Client, path: Path, revision: int) -> str:
+async def present_keys(member: EtcdClient, path: Path, revision: int) -> str:
     """The first difference; empty if there is none."""
     from etcdpilot.observing.comparing import digest, read_snapshot
 
@@ -101,7 +103,7 @@ async def present_keys(member: Client, path: Path, revision: int) -> str:
     return differs(next(iter(left)), revision) if left else ""
 
 
-async def sampled_keys(member: Client, path: Path) -> str:
+async def sampled_keys(member: EtcdClient, path: Path) -> str:
     """The first difference; empty if there is none. Records that the member has compacted since
     are left out, but Compacted is raised if that leaves none."""
     from etcdpilot.etcd.errors import Compacted

@@ -83,7 +83,7 @@ def print_external(chosen: ExternalCluster, consumer: str | None) -> None:
     variables = external_environment(chosen)
     if consumer is not None:
         paths = (variables.get(f"ETCDCTL_{name}", "") for name in ("CACERT", "CERT", "KEY"))
-        access = consumers.ClientAccess(chosen.urls, *paths)
+        access = consumers.ConsumerAccess(chosen.urls, *paths)
         for line in consumers.consumer_lines(Program(consumer), access):
             click.echo(line)
         return
@@ -100,7 +100,7 @@ def print_parameters(chosen: SelectedCluster, consumer: str) -> None:
 
     program = Program(consumer)
     paths, needed = find_certificate(chosen, program) if chosen.wanted.encrypted else ((), ())
-    access = consumers.ClientAccess(chosen.wanted.client_urls, *paths)
+    access = consumers.ConsumerAccess(chosen.wanted.client_urls, *paths)
     for line in consumers.consumer_lines(program, with_login(chosen, program, access)):
         click.echo(line)
     for step in (*needed, *consumers.first_steps(program)):

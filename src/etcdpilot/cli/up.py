@@ -41,7 +41,7 @@ from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.execute import Outcome
+    from etcdpilot.workflows.execute import ChangeOutcome
 
 
 DEFAULT_NAME = "dev"
@@ -226,7 +226,7 @@ class StartTerminal(Terminal):
                     click.echo(line)
 
 
-def what_next(chosen: SelectedCluster, outcome: Outcome) -> str:
+def what_next(chosen: SelectedCluster, outcome: ChangeOutcome) -> str:
     if outcome.remaining is not None and outcome.remaining.refusals:
         return "\n".join(plans.refusal_lines(outcome.remaining.refusals[0]))
     if outcome.remaining is not None and outcome.remaining.steps:

@@ -31,7 +31,7 @@ from etcdpilot.model.spec.cluster import (
     RosterEntry,
     Source,
     Static,
-    Tls,
+    TlsSpec,
     Wheel,
 )
 from etcdpilot.model.spec.given import GivenFiles, Signer
@@ -65,7 +65,7 @@ def build(resolved: Document) -> ClusterSpec:
         source=source(resolved["source"]),
         bootstrap=bootstrap(resolved["bootstrap"]),
         token=resolved["token"],
-        tls=decode(Tls, {**resolved["tls"], "issuer": encode(issuer(resolved["tls"]))}),
+        tls=decode(TlsSpec, {**resolved["tls"], "issuer": encode(issuer(resolved["tls"]))}),
         timers=resolved["timers"],
         members=decode(tuple[MemberSpec, ...], resolved["members"]),
         backup=backup(resolved["backup"]),

@@ -17,17 +17,17 @@ from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.execute import Change, Outcome
+    from etcdpilot.workflows.execute import Change, ChangeOutcome
     from etcdpilot.workflows.opening import ClusterContext
 
 
 def change_cluster(
     call: Invocation, chosen: SelectedCluster, change: Change, question: Question
-) -> Outcome:
+) -> ChangeOutcome:
     """Carry out a change after which the cluster matches its file, and print its new state."""
     from etcdpilot.workflows.execute import execute, require_complete
 
-    def show(outcome: Outcome) -> None:
+    def show(outcome: ChangeOutcome) -> None:
         if not call.prints_text or not outcome.steps:
             return
         if outcome.status is not None:

@@ -30,7 +30,7 @@ from etcdpilot.workflows.selected import SelectedCluster
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.workflows.execute import Change, Dialog, Outcome
+    from etcdpilot.workflows.execute import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.opening import ClusterContext
 
     pass
@@ -271,7 +271,7 @@ async def opened(
 
 async def execute_on(
     chosen: SelectedCluster | ExternalCluster, change: Change, dialog: Dialog
-) -> Outcome:
+) -> ChangeOutcome:
     from etcdpilot.workflows.execute import execute, execute_external
 
     if isinstance(chosen, ExternalCluster):

@@ -18,7 +18,7 @@ from etcdpilot.model.reports.progress import DownloadProgress
 from etcdpilot.model.units import size
 
 if TYPE_CHECKING:
-    from rich.progress import DownloadProgress as Bars
+    from rich.progress import Progress as Bars
     from rich.progress import TaskID
 
 BAR_AFTER_SECONDS = 0.3  # what is done sooner needs no bar, and rich takes a while to be imported
@@ -93,12 +93,12 @@ def new_bars() -> Bars:
     from rich.console import Console
     from rich.progress import (
         BarColumn,
-        DownloadProgress,
+        Progress,
         TextColumn,
         TimeRemainingColumn,
     )
 
-    return DownloadProgress(
+    return Progress(
         TextColumn("{task.description}", markup=False),
         BarColumn(bar_width=None),
         TextColumn("{task.fields[amount]}", markup=False),

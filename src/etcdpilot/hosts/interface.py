@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Protocol
 
 from etcdpilot.hosts.freeing import Installation
-from etcdpilot.hosts.lock import Lock
+from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
@@ -148,13 +148,13 @@ class Host(Protocol):
         """Rename the prepared data to the data directory. HostFailed if that contains other
         data."""
 
-    async def acquire(self, lock: Lock, *, take_over: bool = True) -> LockState:
+    async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:
         """Take the lock, with `take_over` also from an owner that has stopped renewing it. From now
         on, changes on this host fail if the lock is lost."""
 
-    async def renew(self, lock: Lock) -> LockState:
+    async def renew(self, lock: HostLock) -> LockState:
         """Renew the lock if it is still held."""
 
-    async def release(self, lock: Lock) -> None: ...
+    async def release(self, lock: HostLock) -> None: ...
 
     async def close(self) -> None: ...

@@ -26,7 +26,7 @@ from etcdpilot.files.writing import NO_ROOM, no_room, write_private, writing
 from etcdpilot.hosts.data import look_at_data
 from etcdpilot.hosts.freeing import Installation
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
-from etcdpilot.hosts.lock import Lock
+from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
     environment_of,
     is_running,
@@ -217,7 +217,7 @@ class LocalHost:
                 f"The restored data of {self.name} could not be moved to its data directory", error
             ) from error
 
-    async def acquire(self, lock: Lock, *, take_over: bool = True) -> LockState:
+    async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:
         """The lock is on a file, so the kernel releases it when this process ends."""
         MADE_FOR_LOCKS.update(each for each in (self.home, *self.home.parents) if not each.exists())
         try:
@@ -228,13 +228,13 @@ class LocalHost:
             raise self._failed(f"{self.home} could not be locked", error) from error
         return found
 
-    async def renew(self, lock: Lock) -> LockState:
+    async def renew(self, lock: HostLock) -> LockState:
         """Always ours: no other process can take the lock."""
         if self._lock is not None:
             note_in(self._lock, *lock.arguments[1:])
         return Ours()
 
-    async def release(self, lock: Lock) -> None:
+    async def release(self, lock: HostLock) -> None:
         """Also removes directories that were created only for the lock: after the user has declined
         a first start, nothing is left."""
         handle, self._lock = self._lock, None

@@ -31,7 +31,7 @@ async def held_anyway() -> None:
 
 
 @dataclass(slots=True)
-class Lock:
+class HostLock:
     """`owner`: one line with the user, the time and the command; different for every run.
 
     `require` is awaited before each change on a host, and raises LockLost if another etcdpilot may

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, suppress
 import asyncssh
 
 from etcdpilot.hosts.connection_errors import REACHING, unreachable
-from etcdpilot.hosts.lock import CHECK, LOST, NO_CHECK, Lock
+from etcdpilot.hosts.lock import CHECK, LOST, NO_CHECK, HostLock
 from etcdpilot.hosts.login import SshLogin, log_in
 from etcdpilot.hosts.preopened_shell import PreopenedShell, Process, script_line, waiting_shell
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -41,7 +41,7 @@ class Shell:
         self._channels = asyncio.Semaphore(CHANNELS)
         self._waiting = PreopenedShell()
         self._done: list[str] = []
-        self.lock: Lock | None = None  # if set, scripts that change something check it
+        self.lock: HostLock | None = None  # if set, scripts that change something check it
 
     async def open(self) -> asyncssh.SSHClientConnection:
         async with self._opening:

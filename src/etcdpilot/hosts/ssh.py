@@ -15,7 +15,7 @@ from etcdpilot.hosts import copying, freeing, install, look, moving, restoring, 
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
 from etcdpilot.hosts.inventory import IS_ETCD, POD_PROCESS
-from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, Lock, lock_state
+from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.programs import REQUIRE
 from etcdpilot.hosts.shell import Shell
@@ -303,7 +303,7 @@ class SshHost:
             "moving the restored data to its data directory", restoring.PLACE, path, mark, user
         )
 
-    async def acquire(self, lock: Lock, *, take_over: bool = True) -> LockState:
+    async def acquire(self, lock: HostLock, *, take_over: bool = True) -> LockState:
         self.shell.lock = lock
         stale = str(STALE_SECONDS if take_over else NEVER)
         printed = await self.shell.run(
@@ -318,7 +318,7 @@ class SshHost:
         )
         return lock_state(printed)
 
-    async def renew(self, lock: Lock) -> LockState:
+    async def renew(self, lock: HostLock) -> LockState:
         doing = "renewing the lock"
         return lock_state(
             await self.shell.run(
@@ -326,7 +326,7 @@ class SshHost:
             )
         )
 
-    async def release(self, lock: Lock) -> None:
+    async def release(self, lock: HostLock) -> None:
         self.shell.lock = None
         await self.shell.run(
             "releasing the lock",

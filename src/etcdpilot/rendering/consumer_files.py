@@ -32,7 +32,7 @@ from etcdpilot.rendering.consumer_trust import (
     others_in,
     trusted_before,
 )
-from etcdpilot.rendering.consumers import ClientAccess
+from etcdpilot.rendering.consumers import ConsumerAccess
 
 Paths = tuple[str, str, str]  # CA, certificate, key
 
@@ -63,7 +63,7 @@ def access_of(
     observed: ConsumerObservation,
     wanted: ClusterSpec,
     recorded: RecordedState,
-) -> ClientAccess:
+) -> ConsumerAccess:
     """How the program must reach the cluster, and as which user."""
     found = place_of(consumer, observed, wanted, recorded)
     user = password_user(consumer, wanted)
@@ -81,7 +81,7 @@ def place_of(
     observed: ConsumerObservation,
     wanted: ClusterSpec,
     recorded: RecordedState,
-) -> ClientAccess:
+) -> ConsumerAccess:
     """The URLs and the paths of the certificates.
 
     The program keeps the paths in its settings if a certificate of this cluster is there. Some
@@ -89,7 +89,7 @@ def place_of(
     of the operator is not overwritten, and neither is a file that its user could not change itself.
     """
     if not wanted.issues_certificates:
-        return ClientAccess(wanted.client_urls)
+        return ConsumerAccess(wanted.client_urls)
     paths = named_paths(consumer, observed.files)
     there = observed.certificate(paths[1]) if paths else None
     trusted = recorded.trusted(client_authority(wanted))
@@ -105,9 +105,9 @@ def place_of(
         and is_only_its_own(paths, observed, known)
     ):
         ca = trust_file(paths[0], consumer, observed, known)
-        return ClientAccess(wanted.client_urls, ca, *paths[1:])
+        return ConsumerAccess(wanted.client_urls, ca, *paths[1:])
     ca = trust_file("", consumer, observed, known)
-    return ClientAccess(wanted.client_urls, ca, *default_paths(consumer)[1:])
+    return ConsumerAccess(wanted.client_urls, ca, *default_paths(consumer)[1:])
 
 
 def known_authorities(wanted: ClusterSpec, recorded: RecordedState) -> frozenset[bytes]:
@@ -182,7 +182,7 @@ def may_be_written(
 
 
 def consumer_files(
-    consumer: ConsumerSpec, access: ClientAccess, wanted: ClusterSpec
+    consumer: ConsumerSpec, access: ConsumerAccess, wanted: ClusterSpec
 ) -> tuple[FileSpec, ...]:
     """Empty without TLS, and if somebody else issues the certificates. Without an owner, a file
     belongs to the user of the service."""

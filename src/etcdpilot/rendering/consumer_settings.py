@@ -11,12 +11,12 @@ from typing import Any
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.consumers import Program
-from etcdpilot.rendering.consumers import FLAGS, ClientAccess
+from etcdpilot.rendering.consumers import FLAGS, ConsumerAccess
 
 
-def read_settings(program: Program, text: str) -> ClientAccess | None:
+def read_settings(program: Program, text: str) -> ConsumerAccess | None:
     """None if the text does not say how to reach etcd."""
-    found: ClientAccess | None = None
+    found: ConsumerAccess | None = None
     match program:
         case Program.KUBE_APISERVER | Program.FLANNEL:
             found = read_flags(FLAGS[program], text)
@@ -31,12 +31,12 @@ def read_settings(program: Program, text: str) -> ClientAccess | None:
     return found if found and found.urls else None
 
 
-def with_settings(program: Program, text: str, wanted: ClientAccess) -> str:
+def with_settings(program: Program, text: str, wanted: ConsumerAccess) -> str:
     """The text with these endpoints and paths. ValueError if there is no place for them.
 
     The order of endpoints does not matter: a file that has them all stays the same.
     """
-    there = read_settings(program, text) or ClientAccess(())
+    there = read_settings(program, text) or ConsumerAccess(())
     if means_the_same(there, wanted):
         return text
     match program:
@@ -52,7 +52,7 @@ def with_settings(program: Program, text: str, wanted: ClientAccess) -> str:
             return text
 
 
-def means_the_same(there: ClientAccess, wanted: ClientAccess) -> bool:
+def means_the_same(there: ConsumerAccess, wanted: ConsumerAccess) -> bool:
     before = (*there.paths, there.user, there.password)
     after = (*wanted.paths, wanted.user, wanted.password)
     return set(there.urls) == set(wanted.urls) and all(
@@ -90,13 +90,13 @@ def find_flag(name: str, lines: list[str]) -> Flag | None:
     return None
 
 
-def read_flags(names: tuple[str, str, str, str], text: str) -> ClientAccess:
+def read_flags(names: tuple[str, str, str, str], text: str) -> ConsumerAccess:
     lines = text.splitlines(keepends=True)
     urls, *paths = (flag.value if (flag := find_flag(name, lines)) else "" for name in names)
-    return ClientAccess(plain_urls(urls.split(",")), *paths)
+    return ConsumerAccess(plain_urls(urls.split(",")), *paths)
 
 
-def with_flags(names: tuple[str, str, str, str], text: str, wanted: ClientAccess) -> str:
+def with_flags(names: tuple[str, str, str, str], text: str, wanted: ConsumerAccess) -> str:
     lines = text.splitlines(keepends=True)
     servers = find_flag(names[0], lines)
     if servers is None:
@@ -174,20 +174,20 @@ def patroni_section(document: dict[str, Any]) -> str:
     return "etcd" if "etcd" in document and "etcd3" not in document else "etcd3"
 
 
-def read_patroni(text: str) -> ClientAccess:
+def read_patroni(text: str) -> ConsumerAccess:
     document = document_of(text)
     section = patroni_section(document)
     hosts = at(document, section, "hosts") or at(document, section, "host")
     each = hosts.split(",") if isinstance(hosts, str) else hosts or ()
     scheme = text_at(document, section, "protocol") or "http"
     urls = plain_urls(f"{scheme}://{host.strip()}" for host in each if isinstance(host, str))
-    return ClientAccess(urls, *(text_at(document, section, name) for name in PATRONI_KEYS))
+    return ConsumerAccess(urls, *(text_at(document, section, name) for name in PATRONI_KEYS))
 
 
 PATRONI_KEYS = ("cacert", "cert", "key", "username", "password")
 
 
-def with_patroni(text: str, wanted: ClientAccess) -> str:
+def with_patroni(text: str, wanted: ConsumerAccess) -> str:
     section = patroni_section(document_of(text))
     hosts = tuple(url.partition("://")[2] for url in wanted.urls)
     values: dict[str, str | tuple[str, ...]] = {"hosts": hosts}
@@ -198,7 +198,7 @@ def with_patroni(text: str, wanted: ClientAccess) -> str:
     return with_values(text, {(section, name): value for name, value in values.items()})
 
 
-def texts_of(access: ClientAccess) -> tuple[str, ...]:
+def texts_of(access: ConsumerAccess) -> tuple[str, ...]:
     return (*access.paths, access.user, access.password)
 
 
@@ -211,14 +211,14 @@ APISIX_KEYS = (
 )
 
 
-def read_apisix(text: str) -> ClientAccess:
+def read_apisix(text: str) -> ConsumerAccess:
     document = document_of(text)
     hosts = at(document, "deployment", "etcd", "host")
     urls = plain_urls(hosts if isinstance(hosts, list) else (hosts,))
-    return ClientAccess(urls, *(text_at(document, *path) for path in APISIX_KEYS))
+    return ConsumerAccess(urls, *(text_at(document, *path) for path in APISIX_KEYS))
 
 
-def with_apisix(text: str, wanted: ClientAccess) -> str:
+def with_apisix(text: str, wanted: ConsumerAccess) -> str:
     if wanted.ca and "${{" in read_apisix(text).ca:
         raise ValueError(
             "ssl_trusted_certificate comes from a variable, so the CAs that APISIX trusts are unknown; write the path there"
@@ -260,7 +260,7 @@ def coredns_blocks(lines: list[str]) -> list[tuple[int, int]]:
     return blocks
 
 
-def read_coredns(text: str) -> ClientAccess:
+def read_coredns(text: str) -> ConsumerAccess:
     lines = text.splitlines()
     urls: tuple[str, ...] = ()
     paths = ["", "", ""]
@@ -273,10 +273,10 @@ def read_coredns(text: str) -> ClientAccess:
                     paths = [ca, cert, key]
                 case ["tls", ca]:
                     paths = [ca, "", ""]
-    return ClientAccess(plain_urls(urls), *paths)
+    return ConsumerAccess(plain_urls(urls), *paths)
 
 
-def with_coredns(text: str, wanted: ClientAccess) -> str:
+def with_coredns(text: str, wanted: ConsumerAccess) -> str:
     lines = text.splitlines()
     blocks = coredns_blocks(lines)
     if not blocks:
@@ -299,7 +299,7 @@ def words(names: Iterable[str]) -> list[list[str]]:
 # Templates
 
 
-def from_template(name: str, text: str, access: ClientAccess) -> str:
+def from_template(name: str, text: str, access: ConsumerAccess) -> str:
     """The text of a Go template. ValueError if it has a mistake."""
     from etcdpilot.libs.gotemplate import Template, TemplateError, string_map, strings
 

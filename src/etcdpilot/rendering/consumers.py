@@ -12,7 +12,7 @@ from etcdpilot.model.spec.consumers import Program
 
 
 @dataclass(frozen=True, slots=True)
-class ClientAccess:
+class ConsumerAccess:
     """Client URLs, and the paths of CA, certificate and key, which are empty without TLS.
 
     `user`: of etcd's access control. Empty if the program has none, or logs in with its
@@ -73,7 +73,7 @@ def first_steps(program: Program) -> tuple[Advice, ...]:
             return ()
 
 
-def consumer_lines(program: Program, access: ClientAccess) -> tuple[str, ...]:
+def consumer_lines(program: Program, access: ConsumerAccess) -> tuple[str, ...]:
     """The settings with which the program reaches the cluster."""
     match program:
         case Program.KUBE_APISERVER | Program.FLANNEL:
@@ -92,7 +92,7 @@ def consumer_lines(program: Program, access: ClientAccess) -> tuple[str, ...]:
             return access.urls
 
 
-def patroni(access: ClientAccess) -> tuple[str, ...]:
+def patroni(access: ConsumerAccess) -> tuple[str, ...]:
     """Patroni's section `etcd3`, for the v3 API."""
     hosts = [url.split("://", 1)[1] for url in access.urls]
     lines = ["etcd3:", "  hosts:", *(f"    - {host}" for host in hosts)]
@@ -108,7 +108,7 @@ def patroni(access: ClientAccess) -> tuple[str, ...]:
     return tuple(lines)
 
 
-def coredns(access: ClientAccess) -> tuple[str, ...]:
+def coredns(access: ConsumerAccess) -> tuple[str, ...]:
     """A zone of its Corefile. Its names are keys below /skydns."""
     lines = [
         "example.org {",
@@ -121,7 +121,7 @@ def coredns(access: ClientAccess) -> tuple[str, ...]:
     return (*lines, "    }", "}")
 
 
-def apisix(access: ClientAccess) -> tuple[str, ...]:
+def apisix(access: ConsumerAccess) -> tuple[str, ...]:
     """For its config.yaml."""
     lines = ["deployment:", "  role: traditional", "  role_traditional:"]
     lines += ["    config_provider: etcd", "  etcd:", "    host:"]

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from etcdpilot.libs.yaml_text import Setting
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.state.directory import LockedState
-    from etcdpilot.workflows.execute import Outcome
+    from etcdpilot.workflows.execute import ChangeOutcome
     from etcdpilot.workflows.selected import SelectedCluster
 
 
@@ -203,7 +203,7 @@ def scheduling_members(wanted: ClusterSpec, schedule: str, keep: Mapping[str, in
     edit = schedule_edit(wanted, schedule, keep, on_members=True)
     require_timers(wanted)
 
-    async def note(context: LockedContext, outcome: Outcome) -> None:
+    async def note(context: LockedContext, outcome: ChangeOutcome) -> None:
         note_members(context.state, scheduled=True)
 
     return Change("backup schedule", schedule_on_members, edit, goal=Goal.KEEP_HEALTHY, then=note)
@@ -213,7 +213,7 @@ def unscheduling_members(chosen: SelectedCluster, on_edit: Callable[[], None]) -
     """The cluster file is edited last, because it says where the timers save snapshots."""
     require_timers(chosen.wanted)
 
-    async def note(context: LockedContext, outcome: Outcome) -> None:
+    async def note(context: LockedContext, outcome: ChangeOutcome) -> None:
         note_members(context.state, scheduled=False)
         if await end_schedule_in(chosen.file, chosen.wanted, context.state, on_members=True):
             on_edit()

@@ -23,7 +23,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RETIRED_AUTHORITIES
 from etcdpilot.workflows import looking
 from etcdpilot.workflows.certificates import RESTART, with_new_certificates
-from etcdpilot.workflows.execute import Change, Goal, Outcome
+from etcdpilot.workflows.execute import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.opening import ClusterContext, LockedContext
 
 
@@ -73,7 +73,7 @@ class CaRotation:
         async def plan(context: ClusterContext) -> Plan:
             return await self.plan_up_to(context, self.phases[number])
 
-        async def then(context: LockedContext, outcome: Outcome) -> Change | None:
+        async def then(context: LockedContext, outcome: ChangeOutcome) -> Change | None:
             if number + 1 < len(self.phases):
                 return self.stage(number + 1) if self.goes_on(context, outcome) else None
             note_announced(context.state)
@@ -94,7 +94,7 @@ class CaRotation:
             inputs, phase, clients, again=self.again, allow_client_lockout=self.allow_client_lockout
         )
 
-    def goes_on(self, context: LockedContext, outcome: Outcome) -> bool:
+    def goes_on(self, context: LockedContext, outcome: ChangeOutcome) -> bool:
         """Between two stages. Raises Refused once after certificates of clients were renewed
         without a question: the last phase makes members reject the old ones."""
         progress = progress_of(context.wanted, context.state, context.clock.now())

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.recorded_state import IssuedClient
     from etcdpilot.pki.client_options import ClientOptions
-    from etcdpilot.workflows.execute import Change, NextStage, Outcome
+    from etcdpilot.workflows.execute import Change, ChangeOutcome, NextStage
     from etcdpilot.workflows.selected import SelectedCluster
 
 
@@ -84,12 +84,12 @@ def rescue(*, new_authority: bool) -> Change:
         plan = partial(plan_rescue, new_authority=new_authority)
         return Change("pki rescue", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
 
-    async def members(context: ClusterContext, before: Outcome) -> Change | None:
+    async def members(context: ClusterContext, before: ChangeOutcome) -> Change | None:
         if [type(step) for step in context.done] == [IssueOperatorCertificate]:
             return stage(then=consumers)
         return await consumers(context, before)
 
-    async def consumers(context: ClusterContext, before: Outcome) -> Change | None:
+    async def consumers(context: ClusterContext, before: ChangeOutcome) -> Change | None:
         return stage() if before.steps and context.wanted.consumers else None
 
     return stage(new_authority=new_authority, then=members)
@@ -180,7 +180,7 @@ def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
             before[:] = issued_clients(context.state)
         return await renew(context)
 
-    async def compare(context: ClusterContext, outcome: Outcome) -> None:
+    async def compare(context: ClusterContext, outcome: ChangeOutcome) -> None:
         old = {each.fingerprint for each in before}
         new = tuple(each for each in issued_clients(context.state) if each.fingerprint not in old)
         places = {(each.name, each.directory) for each in new}

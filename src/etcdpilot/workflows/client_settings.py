@@ -15,10 +15,10 @@ from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.consumers import Program
-    from etcdpilot.rendering.consumers import ClientAccess
+    from etcdpilot.rendering.consumers import ConsumerAccess
 
 
-def with_login(chosen: SelectedCluster, program: Program, access: ClientAccess) -> ClientAccess:
+def with_login(chosen: SelectedCluster, program: Program, access: ConsumerAccess) -> ConsumerAccess:
     """With user and password, if the program needs them. They exist after the next `apply`."""
     auth = chosen.wanted.auth
     names = [each.etcd_user for each in chosen.wanted.consumers if each.program is program]

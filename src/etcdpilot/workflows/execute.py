@@ -86,7 +86,7 @@ class CurrentFile:
 
 Planner = Callable[[ClusterContext], Awaitable[Plan]]
 Edit = Callable[[CurrentFile], Awaitable[str]]
-NextStage = Callable[[LockedContext, "Outcome"], Awaitable["Change | None"]]
+NextStage = Callable[[LockedContext, "ChangeOutcome"], Awaitable["Change | None"]]
 
 
 class Goal(Enum):
@@ -152,7 +152,7 @@ class Dialog(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class ChangeOutcome:
     """`steps`: the number of steps that were carried out. `remaining`: what the cluster file still
     requires, if that was checked. `edited`: the command has changed the cluster file."""
 
@@ -170,8 +170,8 @@ async def execute(
     root: Path,
     change: Change,
     dialog: Dialog,
-    show_outcome: Callable[[Outcome], None] = lambda outcome: None,
-) -> Outcome:
+    show_outcome: Callable[[ChangeOutcome], None] = lambda outcome: None,
+) -> ChangeOutcome:
     """Change the cluster of the file at `path`, whose state directory is `root`. `show_outcome` is
     called after each stage. Returns the outcome of the last one.
 
@@ -245,7 +245,7 @@ async def run_stage(
     dialog: Dialog,
     record: RunRecord,
     shows_empty: bool,
-) -> Outcome:
+) -> ChangeOutcome:
     """Take the steps of one stage, and check that its goal is reached."""
     state, wanted = context.state, file.wanted
     context.waived, context.automatic = change.waived, change.origin is Origin.UPKEEP
@@ -269,7 +269,7 @@ async def run_stage(
     if change.goal is not Goal.MATCH_FILE:
         is_judged = steps and change.goal is Goal.KEEP_HEALTHY
         status = await judge(context, last, dialog) if is_judged else None
-        return Outcome(wanted, first, last, steps, status, edited=file.differs)
+        return ChangeOutcome(wanted, first, last, steps, status, edited=file.differs)
     remaining = await complete(context, first, dialog, record)
     if remaining is None and not unfinished(wanted, last):
         note_machines(context.wanted, state, context.hosts.not_reached)
@@ -278,7 +278,7 @@ async def run_stage(
         status = await judge(context, last, dialog, is_final=remaining is None)
     else:
         status = await status_of_cluster(context)
-    return Outcome(wanted, first, last, steps, status, remaining, file.differs)
+    return ChangeOutcome(wanted, first, last, steps, status, remaining, file.differs)
 
 
 async def preview(path: Path, root: Path, change: Change) -> Plan:
@@ -298,7 +298,7 @@ async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
 
 async def execute_external(
     config: ClientConfig, name: str, root: Path | None, change: Change, dialog: Dialog
-) -> Outcome:
+) -> ChangeOutcome:
     """The same for an external cluster, which has no desired state in a cluster file."""
     assert change.then is None
     async with opening.open_external(config, name, root) as opened:
@@ -326,7 +326,7 @@ async def execute_external(
                     status = (
                         await status_of_cluster(context) if change.goal is Goal.MATCH_FILE else None
                     )
-                return Outcome(context.wanted, first, last, steps, status)
+                return ChangeOutcome(context.wanted, first, last, steps, status)
 
 
 async def judge(
@@ -504,7 +504,7 @@ def require_the_same(expected: Plan, now: Plan) -> None:
         )
 
 
-def require_complete(outcome: Outcome) -> None:
+def require_complete(outcome: ChangeOutcome) -> None:
     """Raises HostFailed when members of the cluster file are still down because their hosts cannot
     be reached, Refused when they are down for another reason, and StalePlanError when more has
     become necessary than the user agreed to."""

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 from etcdpilot.applying.locking import HeldLock, interrupted, locked_hosts
-from etcdpilot.hosts.lock import Lock
+from etcdpilot.hosts.lock import HostLock
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.state.directory import LockedState, state_home
 from etcdpilot.state.lock import locked, owner_line
@@ -94,7 +94,7 @@ def lock_on_hosts(
     controller = context.state.read(CONTROLLER).line(context.identity.cluster_id)
     return locked_hosts(
         context.hosts,
-        Lock(context.wanted.name, owner, controller=controller),
+        HostLock(context.wanted.name, owner, controller=controller),
         context.clock,
         without,
         voters=voters,

@@ -17,7 +17,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.execute import Change, CurrentFile, Outcome
+from etcdpilot.workflows.execute import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.machines import former_machines
 from etcdpilot.workflows.opening import ClusterContext
 
@@ -48,7 +48,7 @@ def migration(to: Sequence[str], wait_for_clients: Callable[[], Awaitable[None]]
             text = remove_member(text, member.name, **file.place)
         return text
 
-    async def leave(context: ClusterContext, joined: Outcome) -> Change:
+    async def leave(context: ClusterContext, joined: ChangeOutcome) -> Change:
         if wait_for_clients and not joined.wanted.consumers and others(joined.wanted, kept):
             await wait_for_clients()
         return Change(COMMAND, edit=remove_old)

@@ -19,7 +19,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory, Package, Wheel
 from etcdpilot.planning.checks.versions import good, releases_on_the_way
 from etcdpilot.releases.local_binaries import HERE, is_own_choice
-from etcdpilot.workflows.execute import Change, CurrentFile, Outcome
+from etcdpilot.workflows.execute import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.opening import ClusterContext
 
 
@@ -44,7 +44,7 @@ def upgrade_through(way: Sequence[Version], directory: str | None) -> Change:
     """One stage for each release."""
     first, *later = way
 
-    async def next_release(context: ClusterContext, outcome: Outcome) -> Change:
+    async def next_release(context: ClusterContext, outcome: ChangeOutcome) -> Change:
         return upgrade_through(later, directory)
 
     stage = upgrade_to(str(first), directory)

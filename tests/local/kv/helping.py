@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
-from etcdpilot.etcd.client import Client
+from etcdpilot.etcd.client import EtcdClient
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab import forking
 
@@ -60,7 +60,9 @@ def environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
 
 
-def call_with_client(cluster: LocalCluster, do: Callable[[Client], Awaitable[Result]]) -> Result:
+def call_with_client(
+    cluster: LocalCluster, do: Callable[[EtcdClient], Awaitable[Result]]
+) -> Result:
     """Call `do` with a new client in a new event loop, and return the result."""
 
     async def work() -> Result:

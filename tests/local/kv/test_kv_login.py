@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpilot.etcd.client import Client
+from etcdpilot.etcd.client import EtcdClient
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.local.kv.helping import call_with_client, command, environment
@@ -25,7 +25,7 @@ def guarded(etcd_cluster: LocalCluster) -> Iterator[LocalCluster]:
     call_with_client(etcd_cluster, unguard)
 
 
-async def guard(client: Client) -> None:
+async def guard(client: EtcdClient) -> None:
     auth = client.auth
     await auth.add_user("root")
     await auth.grant_role("root", "root")
@@ -36,7 +36,7 @@ async def guard(client: Client) -> None:
     await auth.enable()
 
 
-async def unguard(client: Client) -> None:
+async def unguard(client: EtcdClient) -> None:
     auth = client.auth
     await auth.disable()
     for user in ("writer", "root"):

@@ -25,7 +25,7 @@ from etcdpilot.model.reports.maintenance import Task, TaskResult
 from etcdpilot.workflows.selected import SelectedCluster, require_records
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.execute import Change, Dialog, Outcome
+    from etcdpilot.workflows.execute import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 NO_AGENT = (
@@ -113,7 +113,7 @@ def maintained(chosen: SelectedCluster) -> MaintainedCluster:
     file, state, external = str(chosen.file), str(chosen.state), ExternalCluster()
     found = from_file(file, state, external)
 
-    async def change(what: Change, dialog: Dialog) -> Outcome:
+    async def change(what: Change, dialog: Dialog) -> ChangeOutcome:
         return await execute_on(found, what, dialog)
 
     async def diagnose() -> Any:

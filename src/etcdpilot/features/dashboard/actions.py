@@ -24,7 +24,7 @@ WITHOUT_HOSTS = ("move-leader", "defrag")  # what can be done through etcd alone
 
 
 @dataclass(frozen=True, slots=True)
-class Action:
+class DashboardAction:
     """`do` is one of TITLES. The others are the fields of its form, or empty."""
 
     do: str
@@ -98,43 +98,45 @@ TITLES = {
 }
 
 
-def read_action(given: Mapping[str, object]) -> Action:
+def read_action(given: Mapping[str, object]) -> DashboardAction:
     """Of a form or the query of an address. SpecError for an unknown action."""
-    found = Action(**{each.name: str(given.get(each.name, "")).strip() for each in fields(Action)})
+    found = DashboardAction(
+        **{each.name: str(given.get(each.name, "")).strip() for each in fields(DashboardAction)}
+    )
     assert found.title
     return found
 
 
-def action_of(command: Command) -> Action | None:
+def action_of(command: Command) -> DashboardAction | None:
     """The action that finishes what a command does; None if it needs the command line."""
     match command.verb, command.arguments:
         case ("apply" | "member add" | "member update" | "member promote", _):
-            return Action("apply")
+            return DashboardAction("apply")
         case ("member replace" | "member remove" | "member move-leader", (str(name), *_)):
-            return Action(command.verb.removeprefix("member "), name)
+            return DashboardAction(command.verb.removeprefix("member "), name)
         case ("restart" | "defrag" | "restore", _):
-            return Action(command.verb)
+            return DashboardAction(command.verb)
         case ("upgrade", (str(version), *_)):
-            return Action("upgrade", version=version)
+            return DashboardAction("upgrade", version=version)
         case ("pki renew", _):
-            return Action("renew")
+            return DashboardAction("renew")
         case ("pki rotate-ca", ("--until", str(phase), *_)):
-            return Action("rotate-ca", phase=phase)
+            return DashboardAction("rotate-ca", phase=phase)
     return None
 
 
-def suggested_action(remedy: Advice) -> Action | None:
+def suggested_action(remedy: Advice) -> DashboardAction | None:
     """That of the first command in a remedy that has one. Commands that the user must complete,
     such as `member add NAME HOST`, have none."""
     complete = (each for each in Remedy(remedy).commands if not each.placeholders)
     return next(filter(None, map(action_of, complete)), None)
 
 
-def continuation(run: RecordedRun) -> Action | None:
+def continuation(run: RecordedRun) -> DashboardAction | None:
     """What finishes a run that was interrupted, without doing again what is done."""
     action = action_of(Command.recorded(run.command))
     if action is not None and action.do == "upgrade":
-        return Action("apply")  # the cluster file has the new release already
+        return DashboardAction("apply")  # the cluster file has the new release already
     if action is None or action.do not in ("restart", "defrag"):
         return action
     kind = {"restart": RestartMember, "defrag": DefragmentMember}[action.do].__name__
@@ -148,11 +150,11 @@ def continuation(run: RecordedRun) -> Action | None:
                 left.pop(member, None)
             else:
                 left[member] = None
-    return Action(action.do, ",".join(left)) if left else Action("apply")
+    return DashboardAction(action.do, ",".join(left)) if left else DashboardAction("apply")
 
 
 @asynccontextmanager
-async def change_for(action: Action, cluster: WatchedCluster) -> AsyncIterator[Change]:
+async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncIterator[Change]:
     """The change that an action stands for. Refused if this cluster does not allow it."""
     if isinstance(cluster.chosen, ExternalCluster) and action.do not in WITHOUT_HOSTS:
         raise Refused(
@@ -167,7 +169,7 @@ async def change_for(action: Action, cluster: WatchedCluster) -> AsyncIterator[C
     yield simple_change(action)
 
 
-def simple_change(action: Action) -> Change:
+def simple_change(action: DashboardAction) -> Change:
     from etcdpilot.planning.commands.space import Worth
     from etcdpilot.workflows import certificates, members, rolling, space
     from etcdpilot.workflows.ca_rotation import CaRotation
@@ -201,7 +203,7 @@ def simple_change(action: Action) -> Change:
 
 
 @asynccontextmanager
-async def restore_change(action: Action, cluster: WatchedCluster) -> AsyncIterator[Change]:
+async def restore_change(action: DashboardAction, cluster: WatchedCluster) -> AsyncIterator[Change]:
     """Of a backup in the store. Without one, an interrupted restore is continued."""
     from etcdpilot.backups.checking import snapshot_named
     from etcdpilot.workflows.recovering import RestoreOptions

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.status import quorum_text
-from etcdpilot.features.dashboard.actions import Action, suggested_action
+from etcdpilot.features.dashboard.actions import DashboardAction, suggested_action
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.model.advice import Advice, Command, Remedy, rendered, set_apart
 from etcdpilot.model.units import briefly
@@ -148,7 +148,7 @@ def address(cluster: WatchedCluster, place: str = "") -> str:
     return f"/c/{cluster.slug}/{place}"
 
 
-def plan_address(cluster: WatchedCluster, action: Action) -> str:
+def plan_address(cluster: WatchedCluster, action: DashboardAction) -> str:
     return f"{address(cluster, 'plan')}?{action.query}"
 
 

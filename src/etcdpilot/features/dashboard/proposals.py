@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.console.dialog import require_named_removals
 from etcdpilot.console.endpoints import execute_on, preview_on
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.features.dashboard.actions import Action, change_for
+from etcdpilot.features.dashboard.actions import DashboardAction, change_for
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
 from etcdpilot.model.plans.runs import PlanOutline, outline
@@ -74,7 +74,7 @@ class Approving:
 class PlanForAction:
     """The plan for an action. `plan` is None while it is made, and if none could be made."""
 
-    action: Action
+    action: DashboardAction
     plan: PlanOutline | None = None
     digest: str = ""  # of the whole plan, which the approval names
     error: EtcdpilotError | None = None
@@ -101,11 +101,11 @@ class Planner:
 
     def __init__(self, cluster: WatchedCluster) -> None:
         self.cluster = cluster
-        self.proposals: dict[Action, PlanForAction] = {}
+        self.proposals: dict[DashboardAction, PlanForAction] = {}
         self.afterwards: dict[str, EtcdpilotError] = {}  # by run: what is left to do after it
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def propose(self, action: Action, *, fresh: bool = False) -> PlanForAction:
+    def propose(self, action: DashboardAction, *, fresh: bool = False) -> PlanForAction:
         """The plan for an action. It is made in the background if there is none yet, or if a
         `fresh` one is wanted and it is older than a few seconds."""
         known = self.proposals.get(action)
@@ -119,7 +119,7 @@ class Planner:
         found.making = self._in_background(self._make(found))
         return found
 
-    async def approve(self, action: Action, approved: str) -> str | None:
+    async def approve(self, action: DashboardAction, approved: str) -> str | None:
         """Carry out a plan. Returns the name of the run, or None if it did not begin: then the
         proposal says why."""
         proposal = self.proposals.setdefault(action, PlanForAction(action))

@@ -39,7 +39,7 @@ class UnsafeCorrection(Refused):
 
 
 @dataclass(frozen=True, slots=True)
-class Content:
+class FileElement:
     """One word of a command, one variable, or one value with its keys."""
 
     text: str
@@ -141,34 +141,34 @@ def require_same_contents(
             raise UnsafeCorrection(name, f"leave an empty {RESET}, which drops all variables")
 
 
-def contents(fragment: Fragment) -> Iterator[Content]:
+def contents(fragment: Fragment) -> Iterator[FileElement]:
     match fragment.kind:
         case FragmentKind.UNIT:
             yield from unit_contents(fragment)
         case FragmentKind.ENVIRONMENT:
             for each in variables_in(fragment):
-                yield Content(each.place.text, each.place)
+                yield FileElement(each.place.text, each.place)
         case FragmentKind.SHELL:
             for command in Scanner(fragment.text, fragment.start, fragment.end).commands():
                 for word in command.words:
                     if word.text != "export":  # it goes with its last variable
-                        yield Content(word.text, fragment.place(word.start, word.end))
+                        yield FileElement(word.text, fragment.place(word.start, word.end))
         case FragmentKind.CONFIG | FragmentKind.POD | FragmentKind.CFSSL:
             with suppress(BrokenYamlError):  # then all its contents are missing
                 for tree in parse(fragment):
                     yield from values(fragment, tree, "", place_of(fragment, tree))
 
 
-def unit_contents(fragment: Fragment) -> Iterator[Content]:
+def unit_contents(fragment: Fragment) -> Iterator[FileElement]:
     for entry in read_unit(fragment).entries:
         words = command_words(entry)
         for word in words:
-            yield Content(f"{entry.name}={word.text}", fragment.place(word.start, word.end))
+            yield FileElement(f"{entry.name}={word.text}", fragment.place(word.start, word.end))
         if not words:
-            yield Content(f"{entry.name}=", entry.place)
+            yield FileElement(f"{entry.name}=", entry.place)
 
 
-def values(fragment: Fragment, node: Node, keys: str, start: Place) -> Iterator[Content]:
+def values(fragment: Fragment, node: Node, keys: str, start: Place) -> Iterator[FileElement]:
     """`start`: where the key of `node` is, or the node itself in a list."""
     if isinstance(node, MappingNode):
         for key, key_node, value in items(node):
@@ -177,4 +177,4 @@ def values(fragment: Fragment, node: Node, keys: str, start: Place) -> Iterator[
         for each in node.value:
             yield from values(fragment, each, keys, place_of(fragment, each))
     else:
-        yield Content(f"{keys}{scalar(node)}", start.until(place_of(fragment, node)))
+        yield FileElement(f"{keys}{scalar(node)}", start.until(place_of(fragment, node)))

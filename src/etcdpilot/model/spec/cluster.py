@@ -217,7 +217,7 @@ class Subject:
 
 
 @dataclass(frozen=True, slots=True)
-class Tls:
+class TlsSpec:
     mode: TlsMode
     profile: Profile
     single_authority: bool  # one CA signs certificates of peers, servers and clients
@@ -297,8 +297,8 @@ class MemberSpec:
     zone: str  # failure domain, empty when not declared
     extra_names: tuple[
         str, ...
-    ] = ()  # further names in this member's certificates, beside those of `Tls`
-    files: CertificateFiles | None = None  # instead of those of `Tls`
+    ] = ()  # further names in this member's certificates, beside those of `TlsSpec`
+    files: CertificateFiles | None = None  # instead of those of `TlsSpec`
     has_first_timers: bool = False  # see `rendering/first_release.py`
 
     @property
@@ -346,7 +346,7 @@ class ClusterSpec:
     source: Source
     bootstrap: Bootstrap
     token: str  # empty: a random one is chosen and kept in the state directory
-    tls: Tls
+    tls: TlsSpec
     timers: str  # "default", or "loopback" for members that all live on this machine
     members: tuple[MemberSpec, ...]
     former: tuple[

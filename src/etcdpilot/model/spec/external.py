@@ -21,8 +21,8 @@ from etcdpilot.model.spec.cluster import (
     Ssh,
     Static,
     Subject,
-    Tls,
     TlsMode,
+    TlsSpec,
 )
 from etcdpilot.model.spec.issuers import external_issuer
 
@@ -69,9 +69,9 @@ def external_member(entry: RosterEntry) -> MemberSpec:
     )
 
 
-def certificates_of_others(mode: TlsMode) -> Tls:
+def certificates_of_others(mode: TlsMode) -> TlsSpec:
     """None of them is made or renewed here."""
-    return Tls(
+    return TlsSpec(
         mode=mode,
         profile=Profile.PER_MEMBER,
         single_authority=True,

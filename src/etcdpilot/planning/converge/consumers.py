@@ -32,7 +32,7 @@ from etcdpilot.rendering.consumer_settings import (
     read_settings,
     with_settings,
 )
-from etcdpilot.rendering.consumers import ClientAccess
+from etcdpilot.rendering.consumers import ConsumerAccess
 
 
 def reachable(inputs: PlanningInput) -> Iterator[tuple[ConsumerSpec, ConsumerObservation]]:
@@ -102,7 +102,7 @@ def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
 def files_due(
     consumer: ConsumerSpec,
     observed: ConsumerObservation,
-    access: ClientAccess,
+    access: ConsumerAccess,
     inputs: PlanningInput,
 ) -> tuple[FileSpec, ...]:
     """Files that are missing or differ. Existing ones keep their owner and mode."""
@@ -146,7 +146,7 @@ def text_of_settings(consumer: ConsumerSpec, observed: ConsumerObservation) -> s
 
 
 def settings_differ(
-    consumer: ConsumerSpec, observed: ConsumerObservation, access: ClientAccess
+    consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess
 ) -> bool:
     """False also if they cannot be changed, which is a warning."""
     text = text_of_settings(consumer, observed)
@@ -158,14 +158,14 @@ def settings_differ(
         return False
 
 
-def new_settings(consumer: ConsumerSpec, template: str, text: str, access: ClientAccess) -> str:
+def new_settings(consumer: ConsumerSpec, template: str, text: str, access: ConsumerAccess) -> str:
     """ValueError if they cannot be written."""
     if consumer.template:
         return from_template(consumer.template, template, access)
     return with_settings(consumer.program, text, access)
 
 
-def reason_of(consumer: ConsumerSpec, observed: ConsumerObservation, access: ClientAccess) -> str:
+def reason_of(consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess) -> str:
     there = read_settings(consumer.program, text_of_settings(consumer, observed) or "")
     if there is not None and means_the_same(there, replace(access, urls=there.urls)):
         return "the client URLs of the cluster differ from those in its settings"
@@ -277,7 +277,7 @@ def settings_warnings(
 
 
 def needs_restart(
-    consumer: ConsumerSpec, observed: ConsumerObservation, access: ClientAccess
+    consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess
 ) -> bool:
     """Patroni does not read new paths when it is reloaded."""
     moves = named_paths(consumer, observed.files) != access.paths and bool(access.ca)

@@ -31,7 +31,7 @@ from etcdpilot.workflows.upkeep.unattended import (
 )
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.execute import Outcome as Changed
+    from etcdpilot.workflows.execute import ChangeOutcome
 
 
 async def run(
@@ -91,7 +91,7 @@ def done(task: Task, text: Advice) -> TaskResult:
     return TaskResult(task, Outcome.DONE, text)
 
 
-async def change(cluster: MaintainedCluster, action: Action) -> tuple[Changed, list[str]]:
+async def change(cluster: MaintainedCluster, action: Action) -> tuple[ChangeOutcome, list[str]]:
     return await change_unattended(cluster, AutomaticChange(action))
 
 

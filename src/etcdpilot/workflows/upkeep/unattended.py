@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.spec.cluster import ClusterSpec
-    from etcdpilot.workflows.execute import Dialog, Outcome
+    from etcdpilot.workflows.execute import ChangeOutcome, Dialog
     from etcdpilot.workflows.opening import ClusterContext
 
 COMMAND = "upkeep run"
@@ -49,7 +49,7 @@ class MaintainedCluster:
 
     wanted: ClusterSpec
     root: Path  # the state directory
-    change: Callable[[Change, Dialog], Awaitable[Outcome]]
+    change: Callable[[Change, Dialog], Awaitable[ChangeOutcome]]
     opened: Callable[[], AbstractAsyncContextManager[ClusterContext]]
     diagnose: Callable[[], Awaitable[Diagnosis]]
     explain: Callable[[Exception], EtcdpilotError]  # for unexpected errors
@@ -134,7 +134,7 @@ def settled(change: AutomaticChange, plan: Plan) -> AutomaticChange:
 
 async def change_unattended(
     cluster: MaintainedCluster, change: AutomaticChange
-) -> tuple[Outcome, list[str]]:
+) -> tuple[ChangeOutcome, list[str]]:
     """Make this change if it is due; returns what was done, for the record.
 
     Raises Proposed if the cluster file does not allow it without a person, and Postponed outside

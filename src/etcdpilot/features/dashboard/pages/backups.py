@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.console.backups import backups_document
 from etcdpilot.console.text import printable
-from etcdpilot.features.dashboard.actions import Action
+from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import (
     Page,
@@ -29,7 +29,7 @@ from etcdpilot.model.units import plural, size
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from etcdpilot.etcd.client import Client
+    from etcdpilot.etcd.client import EtcdClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.snapshot.values import Manifest
 
@@ -82,7 +82,7 @@ def cells(cluster: WatchedCluster, backup: Manifest, *, changes: bool) -> list[C
             tag(
                 "a",
                 "Restore",
-                href=plan_address(cluster, Action("restore", backup=name)),
+                href=plan_address(cluster, DashboardAction("restore", backup=name)),
                 aria_label=f"Restore revision {backup.revision}: show the plan",
             )
         )
@@ -159,7 +159,7 @@ async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> P
     restore = tag(
         "a",
         "Restore: show the plan",
-        href=plan_address(cluster, Action("restore", backup=name)),
+        href=plan_address(cluster, DashboardAction("restore", backup=name)),
         class_="button",
     )
     rows: list[list[Content]] = [[printable(key), word] for key, word in found.changes]
@@ -185,7 +185,7 @@ async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> P
     return Page(f"Backup {name}", [("backup", body)], document, command)
 
 
-async def compare(path: Path, client: Client) -> BackupChanges:
+async def compare(path: Path, client: EtcdClient) -> BackupChanges:
     """By the revisions at which keys were changed last. No value is read."""
     kept = await asyncio.to_thread(revisions_of, path)
     present: dict[bytes, int] = {}

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.certificates import report_document
-from etcdpilot.features.dashboard.actions import Action
+from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import (
     KINDS,
@@ -94,7 +94,7 @@ def rotation_view(cluster: WatchedCluster, report: CertificateReport, *, changes
     for number, (word, meaning) in enumerate(MEANINGS.items()):
         state = label("good", "done") if number <= done else None
         is_next = number == done + 1
-        action = Action("rotate-ca", phase=word)
+        action = DashboardAction("rotate-ca", phase=word)
         link = tag("a", "Show the plan of this phase", href=plan_address(cluster, action))
         items.append(
             tag(
@@ -106,7 +106,9 @@ def rotation_view(cluster: WatchedCluster, report: CertificateReport, *, changes
             )
         )
     renew = tag(
-        "a", "Renew all certificates: show the plan", href=plan_address(cluster, Action("renew"))
+        "a",
+        "Renew all certificates: show the plan",
+        href=plan_address(cluster, DashboardAction("renew")),
     )
     return joined(
         [

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.documents import status_document
-from etcdpilot.features.dashboard.actions import Action
+from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.html import Content, Html, tag
 from etcdpilot.features.dashboard.layout import (
     Page,
@@ -118,7 +118,7 @@ def action_links(row: MemberRow, cluster: WatchedCluster) -> Html:
         tag(
             "a",
             text,
-            href=plan_address(cluster, Action(do, row.name)),
+            href=plan_address(cluster, DashboardAction(do, row.name)),
             aria_label=f"{text} {row.name}: show the plan",
         )
         for do, text in wanted

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.certificates import question_about_clients
-from etcdpilot.features.dashboard.actions import Action, continuation
+from etcdpilot.features.dashboard.actions import DashboardAction, continuation
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import (
     Page,
@@ -54,7 +54,7 @@ def plans_page(cluster: WatchedCluster, *, changes: bool) -> Page:
         if rows
         else tag("p", "Nothing was changed yet.")
     )
-    apply = Action("apply")
+    apply = DashboardAction("apply")
     fixed = (
         tag("p", tag("a", apply.title, href=plan_address(cluster, apply), class_="button"))
         if changes and cluster.is_managed
@@ -188,7 +188,7 @@ def approval(cluster: WatchedCluster, proposal: PlanForAction, plan: PlanOutline
         tag("input", type="hidden", name=name, value=value)
         for name, value in (
             ("approve", proposal.digest),
-            *((field, getattr(proposal.action, field)) for field in Action.__slots__),
+            *((field, getattr(proposal.action, field)) for field in DashboardAction.__slots__),
         )
         if value
     ]
@@ -221,7 +221,7 @@ def restore_confirmation(cluster: WatchedCluster) -> Html:
     )
 
 
-def options_form(cluster: WatchedCluster, action: Action) -> Html:
+def options_form(cluster: WatchedCluster, action: DashboardAction) -> Html:
     """What an action needs on some clusters: the new host of a member whose machine is gone, or the
     directory of a release on this machine."""
     abilities = cluster.context.wanted.abilities if cluster.context is not None else None
@@ -231,7 +231,7 @@ def options_form(cluster: WatchedCluster, action: Action) -> Html:
         name, title, question = "directory", "Directory", f"Where is etcd {action.version}?"
     else:
         return Html("")
-    given = {field: getattr(action, field) for field in Action.__slots__ if field != name}
+    given = {field: getattr(action, field) for field in DashboardAction.__slots__ if field != name}
     hidden = [
         tag("input", type="hidden", name=field, value=value)
         for field, value in given.items()

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.text import printable
-from etcdpilot.features.dashboard.actions import Action
+from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import Axis, bar, line_graph
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.key_tree import Entry, list_level
@@ -19,7 +19,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import Client
+    from etcdpilot.etcd.client import EtcdClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.reports.status import MemberRow
 
@@ -81,7 +81,9 @@ def members_view(
         text = ", ".join(words)
         pieces = [("live", float(used - history)), ("history", float(history))]
         found.append(tag("li", tag("p", text), bar(text, pieces, max(whole, 1)), class_="member"))
-    link = tag("a", "Defragment: show the plan", href=plan_address(cluster, Action("defrag")))
+    link = tag(
+        "a", "Defragment: show the plan", href=plan_address(cluster, DashboardAction("defrag"))
+    )
     return joined(
         [
             tag("h2", "Databases"),
@@ -153,7 +155,7 @@ async def estimate(cluster: WatchedCluster) -> list[Share] | EtcdpilotError | No
     return await cluster.questions.ask("shares", find_out)
 
 
-async def shares_of(client: Client) -> list[Share]:
+async def shares_of(client: EtcdClient) -> list[Share]:
     """The folders at the first level that has several, the largest first."""
     entries = (await list_level(client.kv, b"")).entries
     while len(entries) == 1 and entries[0].is_folder:
