@@ -34,7 +34,7 @@ def has_expired_original_certificates(user, _):
 
 def is_blocked_by_an_edit(user, _):
     needs_repair = lost_hosts(user) or printed(user, r"The data of \S+ in \S+ is missing")
-    is_refused = printed(user, r"✗ (Cannot (restart|remove) |.* would leave the cluster)")
+    is_refused = printed(user, r"✗ (Cannot (restart|remove|add) |.* would leave the cluster)")
     return user.world.leader and needs_repair and is_refused
 
 
@@ -44,6 +44,18 @@ QUESTIONS = (
         "all-hosts-gone",
         "Which machines shall the backup be restored on?",
         lambda user, _: lost_hosts(user) == user.members,
+    ),
+    Ending(
+        "incomplete-file",
+        "Which cluster file contains all members that `destroy` shall stop?",
+        lambda user, _: printed(user, "has members that the cluster file lacks"),
+    ),
+    Ending(
+        "adopted-and-destroyed",
+        "The cluster that the file has adopted was destroyed. Shall it return, or a new one be built?",
+        lambda user, problem: (
+            user.world.promises.is_destroyed and "its certificates cannot be found" in problem
+        ),
     ),
     Ending(
         "backups-or-auth",

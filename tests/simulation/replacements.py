@@ -20,7 +20,7 @@ import time_machine
 from cryptography.hazmat.primitives.kdf import scrypt
 
 import etcdpilot
-from etcdpilot.etcd import connections, fast_stream, v2_api
+from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.survivors import LogEnd
@@ -28,7 +28,7 @@ from etcdpilot.observing import clock, consumers, handshake, listeners
 from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting
 from etcdpilot.rendering import running
-from etcdpilot.workflows import asking, backups, replaying
+from etcdpilot.workflows import asking, backups, cluster_file, replaying
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated
 from tests.simulation.world.network import Network
@@ -89,6 +89,8 @@ def of_etcdpilot(stage):
         waiting.first_answer: forbidden,
         # Only for speed: these depend on nothing but their arguments.
         running.canonical: lru_cache(4096)(running.canonical),
+        cluster_connection.client_hello: lru_cache(cluster_connection.client_hello),
+        cluster_file.interpret: lru_cache(cluster_file.interpret),
         reading.read_certificates: lru_cache(512)(reading.read_certificates),
         # No program runs on the machine of the user.
         backups.restore_as_test: lambda *_: asyncio.sleep(

@@ -78,3 +78,21 @@ def test_a_removed_member_does_not_count_when_no_other_answers_any_more(begin):
     fault(user, "lose", 0)
     fault(user, "reboot", 1)
     assert user.type("recover quorum --lost etcd-0").code == 0, user.transcript[-1]
+
+
+def test_the_restore_that_a_recovery_suggests_leaves_out_the_lost_hosts(begin):
+    user = begin()
+    fault(user, "lose", 0)
+    fault(user, "lose", 1)
+    fault(user, "wipe", 2)
+    follow(user, user.type("recover quorum --lost etcd-0 --lost etcd-1"))
+    assert user.world.leader
+
+
+def test_a_full_database_is_freed_although_two_members_are_lost(begin):
+    user = begin(members=5)
+    fault(user, "fill", 0)
+    fault(user, "lose", 0)
+    fault(user, "wipe", 3)
+    settle(user, hosts_return=False)
+    assert not user.world.leader.store.is_full

@@ -98,5 +98,5 @@ def quorum_refusals(inputs: PlanningInput, lost: tuple[str, ...]) -> Iterator[Re
         yield Refusal(
             f"No member of {inputs.wanted.name} has data left.",
             "No host that can be reached has data of this cluster.",
-            Remedy("Restore the newest backup:", Command("restore latest")),
+            Remedy("Restore the newest backup:", Command("restore latest").option("--lost", *gone)),
         )

@@ -167,11 +167,11 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
     if down:
         yield Refusal(
             "Members are not defragmented while another member is down.",
-            f"{', '.join(down)} does not answer.",
+            f"{', '.join(down)} {'does' if len(down) == 1 else 'do'} not answer.",
             Remedy(
                 proof.START_FIRST,
                 "If its machine is gone for good, remove the member:",
-                Command("member remove {}", plain_name(down[0])),
+                *(Command("member remove {}", plain_name(name)) for name in down),
             ),
             "I4",
         )
