@@ -339,7 +339,9 @@ MUTANTS: dict[str, list[tuple[str, object]]] = {
         NO_PROOF,
         ("etcdpilot.planning.converge.members.leaving", lambda inputs: (unwanted(inputs), [])),
     ],
-    "data is not looked at": [("etcdpilot.planning.data_refusals", lambda *_, **__: ())],
+    "data is not looked at": [
+        ("etcdpilot.planning.commands.apply.data_refusals", lambda *_, **__: ())
+    ],
     "members of nobody are ours": [
         ("etcdpilot.planning.converge.membership.unknown_member_refusals", lambda inputs: ())
     ],
