@@ -29,7 +29,7 @@ from etcdpilot.model.steps.steps import (
     StopMembers,
     WriteFiles,
 )
-from etcdpilot.model.unreachable import NO_LEADER, SILENT
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.planning.checks import proof
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.commands.apply import plan as planned
@@ -467,8 +467,8 @@ def test_a_program_is_installed_once_even_if_two_parts_of_a_change_need_it() -> 
     assert len(steps) == len(set(steps)), steps
 
 
-@pytest.mark.parametrize("why", [SILENT, NO_LEADER])
-def test_members_that_only_this_machine_cannot_reach_are_not_stopped(why: str) -> None:
+@pytest.mark.parametrize("why", [NoAnswer.SILENT, NoAnswer.NO_LEADER])
+def test_members_that_only_this_machine_cannot_reach_are_not_stopped(why: NoAnswer) -> None:
     """A firewall hides two members that serve their clients. Members without a leader
     cannot serve clients, so they may be stopped."""
     made = formed()
@@ -476,7 +476,7 @@ def test_members_that_only_this_machine_cannot_reach_are_not_stopped(why: str) -
     inputs = made.cluster.inputs()
     hidden = {"a": MemberState.DOWN, "b": MemberState.DOWN, "c": MemberState.VOTING}
     statuses = tuple(
-        (name, status if name == "c" else Unknown(why))
+        (name, status if name == "c" else Unknown("in any words", kind=why))
         for name, status in inputs.observed.etcd.statuses
     )
     etcd = replace(inputs.observed.etcd, statuses=statuses)
@@ -484,7 +484,7 @@ def test_members_that_only_this_machine_cannot_reach_are_not_stopped(why: str) -
     found = planned(replace(inputs, observed=observed))
     stops = any(isinstance(each.step, StopMembers) for each in found.steps)
     refused = any("etcdpilot down" in each.remedy for each in found.refusals)
-    assert stops and refused is (why == SILENT)
+    assert stops and refused is (why is NoAnswer.SILENT)
 
 
 @pytest.mark.parametrize("answering", [True, False])

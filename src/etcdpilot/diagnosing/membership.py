@@ -30,7 +30,6 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.unreachable import (
-    SILENT,
     NoAnswer,
 )
 
@@ -134,7 +133,7 @@ def reason(member: MemberEvidence, evidence: ClusterEvidence) -> str:
         return "accepts connections but does not answer, so etcd hangs or has just started"
     if status.kind is NoAnswer.HANGING:
         return "does not answer, so the machine is off, or a firewall drops the packets"
-    if status == Unknown(SILENT):
+    if status.kind is NoAnswer.SILENT:
         return "does not accept connections"
     return f"does not answer ({status.why})"
 

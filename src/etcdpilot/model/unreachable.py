@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from enum import Enum
 
-SILENT = "it does not accept connections"
-NO_LEADER = "it runs, but has no leader: there is no quorum"
-
 
 class NoAnswer(Enum):
-    """The failed connections that `doctor` tells apart."""
+    """The causes that `doctor` and the planner tell apart."""
 
+    SILENT = "it does not accept connections"
+    NO_LEADER = "it runs, but has no leader: there is no quorum"
     HANGING = "no connection"  # a process that is paused, or a firewall
     WITHOUT_CERTIFICATE = "it cannot read its own certificate or key"
     OTHER_PROGRAM = "another program answers there, not etcd"

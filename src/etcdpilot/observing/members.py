@@ -11,7 +11,6 @@ from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model import unreachable
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
@@ -22,6 +21,7 @@ from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.returned import BEFORE, OfFormerCluster
+from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # with gRPC
     from etcdpilot.etcd.client import EtcdClient
@@ -32,7 +32,8 @@ if TYPE_CHECKING:  # with gRPC
 ANSWER_SECONDS, DECIDING_SECONDS = 0.7, 3.0
 CROSSINGS, LONGEST_SECONDS = 8, 6.0
 LOGIN_SECONDS = 2.0  # etcd makes checking a password slow on purpose
-SILENT = Unknown(unreachable.SILENT)
+SILENT = Unknown(NoAnswer.SILENT.value, kind=NoAnswer.SILENT)
+NO_LEADER = Unknown(NoAnswer.NO_LEADER.value, kind=NoAnswer.NO_LEADER)
 
 
 async def ask(connection: ClusterConnection, patience: float = ANSWER_SECONDS) -> EtcdObservation:
@@ -120,7 +121,7 @@ def may_use_other_scheme(
     if isinstance(status, OfFormerCluster):
         return False
     return isinstance(status, Unknown) and (
-        status.kind is not unreachable.NoAnswer.HANGING or name in connection.maybe_plain
+        status.kind is not NoAnswer.HANGING or name in connection.maybe_plain
     )
 
 
@@ -218,7 +219,7 @@ async def status(
         if former := note_cluster(connection, name, answer):
             return former
         if isinstance(read, ClusterFailed) and not answer.is_learner:
-            return Unknown(unread(answer, read))
+            return unread(answer, read)
         if isinstance(read, BaseException) and not answer.is_learner:
             raise read
         return Known(answer)
@@ -242,11 +243,11 @@ async def status_then_read(
     if answer.is_learner:
         return Known(answer)
     if not answer.leader:
-        return Unknown(unreachable.NO_LEADER)
+        return NO_LEADER
     try:
         await read_a_key(pinned, within)
     except ClusterFailed as error:
-        return Unknown(unread(answer, error))
+        return unread(answer, error)
     return Known(answer)
 
 
@@ -328,10 +329,10 @@ async def own_status(pinned: EtcdClient, within: float) -> MemberStatus:
     return answer
 
 
-def unread(answer: MemberStatus, read: ClusterFailed) -> str:
+def unread(answer: MemberStatus, read: ClusterFailed) -> Unknown:
     if not answer.leader:
-        return unreachable.NO_LEADER
-    return f"it runs, but reads fail: {cause_of(read)}"
+        return NO_LEADER
+    return Unknown(f"it runs, but reads fail: {cause_of(read)}")
 
 
 def unanswered(error: ClusterFailed) -> Unknown:

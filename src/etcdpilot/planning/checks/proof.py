@@ -18,7 +18,7 @@ from etcdpilot.model.state.restoring import MiB
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.model.unreachable import NO_LEADER
+from etcdpilot.model.unreachable import NoAnswer
 
 START_FIRST = Remedy("Start the members that are down first:", Command("up"))
 # A restart frees the 64 MB that etcd reserves for its log, so only the database needs more space.
@@ -57,13 +57,18 @@ def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) ->
     """Members that do not answer this machine may still answer their clients, unless they say that
     they have no leader, or are shutting down."""
     voters, hosts = inputs.observed.membership.voters, inputs.observed.reachable
+    leaderless = {
+        name
+        for name, status in inputs.observed.etcd.statuses
+        if isinstance(status, Unknown) and status.kind is NoAnswer.NO_LEADER
+    }
     running = {
         name
         for name in voters
         if name in hosts
         and hosts[name].runs
         and not hosts[name].is_stopping
-        and inputs.observed.etcd.status(name) != Unknown(NO_LEADER)
+        and name not in leaderless
     }
     for step in steps:
         if Trait.MAY_COST_QUORUM not in step.traits:
