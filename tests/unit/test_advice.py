@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import copy
 import json
+import pickle
 import subprocess
 import sys
 
@@ -161,6 +163,31 @@ def test_an_error_suggests_commands_for_the_selected_cluster(
     assert all(each["line"] in error["remedy"] for each in error["commands"])
 
 
+def test_a_suggested_command_overrides_the_variable_of_another_state(folder, monkeypatch, capsys):
+    monkeypatch.setenv("ETCDPILOT_STATE", "elsewhere")
+    usual = str(folder / ".etcdpilot" / "cluster")
+    error = error_of(["--state", usual, "member", "remove", "a"], monkeypatch, capsys)
+    assert error["commands"][0]["argv"] == ["etcdpilot", "apply", "--state", usual]
+
+
+def test_a_suggested_command_has_the_options_that_complete_variables(folder, monkeypatch, capsys):
+    def refuse(*_):
+        raise Refused("No.", remedy=Remedy(Command("doctor")))
+
+    (folder / "cluster.yaml").unlink()
+    monkeypatch.setattr("etcdpilot.console.endpoints.ExternalCluster.config", refuse)
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
+    error = error_of(["health", "--cacert", "x.db"], monkeypatch, capsys)
+    assert error["commands"][0]["argv"] == ["etcdpilot", "doctor", "--cacert", "x.db"]
+
+
+@pytest.mark.parametrize("clone", [copy.deepcopy, lambda error: pickle.loads(pickle.dumps(error))])
+def test_an_error_can_be_copied_and_sent_to_another_process(clone):
+    error = EtcdError("KV/Put", "No.", why="Because.", remedy=Remedy(REPLACE))
+    cloned = clone(error)
+    assert (type(cloned), cloned.args, vars(cloned)) == (EtcdError, error.args, vars(error))
+
+
 def test_a_suggested_command_has_the_login_but_not_its_password(folder, monkeypatch, capsys):
     def refuse(*_):
         raise Refused("No.", remedy=Remedy(Command("status"), Command("kv get k", again=True)))
@@ -198,6 +225,14 @@ def test_advice_to_repeat_a_command_keeps_what_was_given(folder, monkeypatch):
     assert sorted(said.split(" --")) == [
         "etcdpilot restore ./x.db -f 'my other.yaml'",
         *("lost a", "lost b", "lost c", "of-another-cluster", "without-checksum"),
+    ]
+
+
+def test_advice_to_repeat_a_command_asks_for_consent_again(folder, monkeypatch):
+    again = Command("restore --of-another-cluster", again=True)
+    words = ["./x.db", "--yes", "--yes-i-mean", "cluster"]
+    assert said_during_restore(words, again, monkeypatch) == [
+        "etcdpilot restore ./x.db --of-another-cluster"
     ]
 
 

@@ -15,6 +15,8 @@ from etcdpilot.model.selection import Selection
 
 # A `Selection` has fields for these. The value of --user may contain a password.
 SELECTING = {"--file", "--state", "--endpoints", "--cacert", "--cert", "--key", "--user"}
+# Consent to one plan is no consent to the plan that the advice leads to.
+CONSENT = {"--yes", "--yes-i-mean"}
 
 
 def selection(call: dict[str, Any] | None = None) -> Selection:
@@ -32,13 +34,13 @@ def select(cluster: Selection) -> None:
 
 
 def with_given(cluster: Selection, ctx: click.Context) -> Selection:
-    """With the verb, the arguments and the other options on the command line."""
+    """With the verb, the arguments and the options on the command line that advice may repeat."""
     arguments: list[str] = []
     options: list[tuple[str, str | None, bool]] = []
     typed, _, _ = ctx.command.make_parser(ctx).parse_args([*ctx.meta.get(TYPED, ())])
     for each in ctx.command.params:
         name, value = max(each.opts, key=len), typed.get(each.name or "")
-        if not isinstance(value, str | int | list | tuple) or name in SELECTING:
+        if not isinstance(value, str | int | list | tuple) or name in SELECTING | CONSENT:
             continue
         values = [str(one) for one in (value if isinstance(value, list | tuple) else [value])]
         if not isinstance(each, click.Option):

@@ -165,6 +165,7 @@ def choose_cluster(
         try:
             file = str(find_file())
         except NoClusterFile as error:
+            select(external.selection(Selection()))
             if variables.endpoints:
                 return external.completed(variables)
             return external.completed(variables).completed(on_this_machine(error))

@@ -46,7 +46,7 @@ def select_cluster(
         raise refuse_external(path, get_current_context().command_path)
     usual = default_state(path, wanted.name)
     root = Path(state) if state else usual
-    select_file(path, None if root in (usual, default_root()) else root)
+    select_file(path, None if root == (default_root() or usual) else root)
     if state is None:
         refuse_copy(path, wanted, root)
     keep_owner(root)

@@ -7,7 +7,7 @@ running. InternalError: a bug in etcdpilot. Each says what happened, why, and wh
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy, cleaned
@@ -41,6 +41,10 @@ class EtcdpilotError(Exception):
 
     def __str__(self) -> str:
         return str(self.whole)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """For `pickle` and `copy`. Without `__init__`, whose arguments differ between errors."""
+        return BaseException.__new__, (type(self), *self.args), self.__dict__
 
 
 @dataclass(frozen=True, slots=True)
