@@ -16,7 +16,7 @@ from pathlib import Path
 
 from bench.harness import ETCDPILOT, Cost, Report, Words, command_line, cost, in_turns, scratch
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from tests.local.raw_etcd import Binaries, RawCluster, found_binaries
 from tests.local.snapshot_lab import fill_in_bulk
 
@@ -39,7 +39,7 @@ def main() -> int:
         async with RawCluster(binaries, folder / "etcd", members=1, tls=tls, extra=quota) as etcd:
             files = {name: etcd.folder / file for name, file in TLS_FILES.items() if tls}
             credentials = Tls.from_files(*files.values()) if tls else None
-            async with EtcdClient(etcd.endpoints, credentials, timeout=30) as client:
+            async with CoreClient(etcd.endpoints, credentials, timeout=30) as client:
                 await fill(client, options.keys, options.size)
             access = [f"--endpoints={etcd.endpoints[0]}"]
             access += [f"--{name}={path}" for name, path in files.items()]
@@ -51,7 +51,7 @@ def main() -> int:
     return report.exit_code
 
 
-async def fill(client: EtcdClient, keys: int, size: int) -> None:
+async def fill(client: CoreClient, keys: int, size: int) -> None:
     """With a compaction and with keys that were overwritten."""
     await fill_in_bulk(client, keys, size)
     await client.kv.compact((await client.kv.put("/last", "1")).header.revision // 2)

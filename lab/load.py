@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.model.errors import EtcdpilotError
 
@@ -85,12 +85,12 @@ class Record:
 
 
 class Load:
-    def __init__(self, client: EtcdClient, rate: float, attempt: float) -> None:
+    def __init__(self, client: CoreClient, rate: float, attempt: float) -> None:
         self.client, self.rate, self.attempt = client, rate, attempt
         self.record, self.stopping, self.client_changed = Record(), asyncio.Event(), asyncio.Event()
         self.prefix = f"{PREFIX}{time.time_ns()}/"  # separate from the keys of earlier runs
         self.position = 0
-        self.old_clients: list[EtcdClient] = []  # they may still have calls in progress
+        self.old_clients: list[CoreClient] = []  # they may still have calls in progress
 
     async def run(self) -> dict[str, Any]:
         watching = asyncio.create_task(self.watch())
@@ -157,7 +157,7 @@ class Load:
                 task.cancel()
             await asyncio.gather(watching, client_changed, return_exceptions=True)
 
-    async def watch_with(self, client: EtcdClient) -> None:
+    async def watch_with(self, client: CoreClient) -> None:
         begin = self.record.newest + 1
         async with client.watch(self.prefix, prefix=True, start_revision=begin) as events:
             async for event in events:
@@ -172,7 +172,7 @@ class Load:
             now = keys.stamp()
             if now == before and now != known:
                 self.old_clients.append(self.client)
-                self.client, known = EtcdClient(self.client.endpoints, keys.tls()), now
+                self.client, known = CoreClient(self.client.endpoints, keys.tls()), now
                 self.client_changed.set()
             before = now
 
@@ -273,7 +273,7 @@ async def main(arguments: argparse.Namespace) -> None:
     user, _, password = arguments.user.partition(":")
     tls = keys.tls() if keys else None
     load = Load(
-        EtcdClient(arguments.endpoints.split(","), tls, user=user or None, password=password),
+        CoreClient(arguments.endpoints.split(","), tls, user=user or None, password=password),
         arguments.rate,
         arguments.attempt,
     )

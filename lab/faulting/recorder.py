@@ -20,7 +20,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import MemberList, MemberStatus
 from lab import load
@@ -29,7 +29,7 @@ EVERY, PATIENCE = 0.5, 0.5  # seconds between records, and for an answer
 Told = tuple[MemberStatus, MemberList]
 
 
-async def look(client: EtcdClient, endpoint: str) -> Told | None:
+async def look(client: CoreClient, endpoint: str) -> Told | None:
     """Ask one member for its status and its member list. It can answer without a quorum. None if it
     does not answer in time."""
     one = client.at(endpoint)
@@ -54,7 +54,7 @@ def line(told: list[Told]) -> dict[str, object]:
 async def listen(endpoints: list[str], keys: Path, told: Path) -> None:
     """Write records until the task is cancelled."""
     pem = {name: (keys / name).read_bytes() for name in ("ca.crt", "client.crt", "client.key")}
-    async with EtcdClient(
+    async with CoreClient(
         endpoints, Tls(pem["ca.crt"], pem["client.crt"], pem["client.key"])
     ) as client:
         with told.open("a", buffering=1) as into:

@@ -16,48 +16,48 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotYet, OutOfSpace
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from tests.local.raw_etcd import Pki, RawCluster, RawMember, found_binaries
 
 MIB = 2**20
 PASSWORD = "secret"
-Break = Callable[[RawCluster, EtcdClient], Awaitable[None]]
+Break = Callable[[RawCluster, CoreClient], Awaitable[None]]
 
 
 # Processes
 
 
-async def one_killed(cluster: RawCluster, client: EtcdClient) -> None:
+async def one_killed(cluster: RawCluster, client: CoreClient) -> None:
     cluster.members["b"].kill()
 
 
-async def one_hangs(cluster: RawCluster, client: EtcdClient) -> None:
+async def one_hangs(cluster: RawCluster, client: CoreClient) -> None:
     cluster.members["b"].pause()
 
 
-async def two_killed(cluster: RawCluster, client: EtcdClient) -> None:
+async def two_killed(cluster: RawCluster, client: CoreClient) -> None:
     cluster.members["b"].kill()
     cluster.members["c"].kill()
     await asyncio.sleep(1)
 
 
-async def all_killed(cluster: RawCluster, client: EtcdClient) -> None:
+async def all_killed(cluster: RawCluster, client: CoreClient) -> None:
     for member in cluster.members.values():
         member.kill()
 
 
-async def nothing(cluster: RawCluster, client: EtcdClient) -> None:
+async def nothing(cluster: RawCluster, client: CoreClient) -> None:
     """Change nothing: the fault is in how the cluster is started, or in how `doctor` connects."""
 
 
-async def leader_hangs(cluster: RawCluster, client: EtcdClient) -> None:
+async def leader_hangs(cluster: RawCluster, client: CoreClient) -> None:
     (await leading(cluster, client)).pause()
     await asyncio.sleep(1)
 
 
-async def leading(cluster: RawCluster, client: EtcdClient) -> RawMember:
+async def leading(cluster: RawCluster, client: CoreClient) -> RawMember:
     for member in cluster.members.values():
         if (await client.at(member.client_url).maintenance.status()).is_leader:
             return member
@@ -65,7 +65,7 @@ async def leading(cluster: RawCluster, client: EtcdClient) -> RawMember:
 
 
 def killed(*names: str) -> Break:
-    async def kill(cluster: RawCluster, client: EtcdClient) -> None:
+    async def kill(cluster: RawCluster, client: CoreClient) -> None:
         for name in names:
             cluster.members[name].kill()
         await asyncio.sleep(1)
@@ -73,7 +73,7 @@ def killed(*names: str) -> Break:
     return kill
 
 
-async def damaged_log(cluster: RawCluster, client: EtcdClient) -> None:
+async def damaged_log(cluster: RawCluster, client: CoreClient) -> None:
     """A member does not start, because its WAL is damaged, as after a disk failure."""
     member = cluster.members["b"]
     member.kill()
@@ -86,7 +86,7 @@ async def damaged_log(cluster: RawCluster, client: EtcdClient) -> None:
     await asyncio.get_running_loop().run_in_executor(None, member.process.wait)
 
 
-async def another_program(cluster: RawCluster, client: EtcdClient) -> None:
+async def another_program(cluster: RawCluster, client: CoreClient) -> None:
     """A web server has taken the client port of a member that was down."""
     member = cluster.members["b"]
     member.kill()
@@ -99,14 +99,14 @@ def begin_quietly(*command: str) -> subprocess.Popen[bytes]:
     return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
-async def few_files(cluster: RawCluster, client: EtcdClient) -> None:
+async def few_files(cluster: RawCluster, client: CoreClient) -> None:
     process = cluster.members["b"].process
     assert process is not None
     opened = len(os.listdir(f"/proc/{process.pid}/fd"))
     resource.prlimit(process.pid, resource.RLIMIT_NOFILE, (opened + 4, opened + 4))
 
 
-async def stalling_machine(cluster: RawCluster, client: EtcdClient) -> None:
+async def stalling_machine(cluster: RawCluster, client: CoreClient) -> None:
     """Pause a member for 30 ms again and again, so that its disk seems slow to sync."""
     member = cluster.members["b"]
 
@@ -126,7 +126,7 @@ async def stalling_machine(cluster: RawCluster, client: EtcdClient) -> None:
         member.go_on()
 
 
-async def many_elections(cluster: RawCluster, client: EtcdClient) -> None:
+async def many_elections(cluster: RawCluster, client: CoreClient) -> None:
     members = (await client.cluster.list()).members
     for each in (*members, *members):
         leader = await leading(cluster, client)
@@ -137,7 +137,7 @@ async def many_elections(cluster: RawCluster, client: EtcdClient) -> None:
 # Membership
 
 
-async def added(client: EtcdClient, url: str, *, learner: bool = False) -> None:
+async def added(client: CoreClient, url: str, *, learner: bool = False) -> None:
     await accepted(lambda: client.cluster.add([url], learner=learner))
 
 
@@ -153,7 +153,7 @@ async def accepted(change: Callable[[], Awaitable[object]]) -> None:
             return
 
 
-async def formed_alone(cluster: RawCluster, client: EtcdClient) -> None:
+async def formed_alone(cluster: RawCluster, client: CoreClient) -> None:
     """A member lost its data, and was then started as the only member of a new cluster."""
     lost = cluster.members["c"]
     lost.kill()
@@ -162,7 +162,7 @@ async def formed_alone(cluster: RawCluster, client: EtcdClient) -> None:
     await lost.up()
 
 
-async def forced_twice(cluster: RawCluster, client: EtcdClient) -> None:
+async def forced_twice(cluster: RawCluster, client: CoreClient) -> None:
     """After a loss of quorum, an operator starts each of two survivors with --force-new-cluster."""
     for member in cluster.members.values():
         member.kill()
@@ -176,15 +176,15 @@ async def forced_twice(cluster: RawCluster, client: EtcdClient) -> None:
         await started_again(cluster, cluster.members[name])
 
 
-async def voter_with_wrong_url(cluster: RawCluster, client: EtcdClient) -> None:
+async def voter_with_wrong_url(cluster: RawCluster, client: CoreClient) -> None:
     await added(client, "http://127.0.0.1:9")
 
 
-async def learner_never_started(cluster: RawCluster, client: EtcdClient) -> None:
+async def learner_never_started(cluster: RawCluster, client: CoreClient) -> None:
     await added(client, "http://127.0.0.1:9", learner=True)
 
 
-async def learner_killed(cluster: RawCluster, client: EtcdClient) -> None:
+async def learner_killed(cluster: RawCluster, client: CoreClient) -> None:
     new = cluster.new_member("d")
     await added(client, new.peer_url, learner=True)
     new.start(cluster.initial_cluster, "existing")
@@ -193,7 +193,7 @@ async def learner_killed(cluster: RawCluster, client: EtcdClient) -> None:
     new.kill()
 
 
-async def four_voters(cluster: RawCluster, client: EtcdClient) -> None:
+async def four_voters(cluster: RawCluster, client: CoreClient) -> None:
     new = cluster.new_member("d")
     await added(client, new.peer_url)
     new.start(cluster.initial_cluster, "existing")
@@ -201,7 +201,7 @@ async def four_voters(cluster: RawCluster, client: EtcdClient) -> None:
     await asyncio.sleep(1)
 
 
-async def moved_without_update(cluster: RawCluster, client: EtcdClient) -> None:
+async def moved_without_update(cluster: RawCluster, client: CoreClient) -> None:
     """A member listens on a new peer port, but the member list still has the old one."""
     moved = cluster.members["b"]
     moved.kill()
@@ -212,7 +212,7 @@ async def moved_without_update(cluster: RawCluster, client: EtcdClient) -> None:
     await asyncio.sleep(2)
 
 
-async def removed(cluster: RawCluster, client: EtcdClient) -> None:
+async def removed(cluster: RawCluster, client: CoreClient) -> None:
     """Remove a member whose endpoint clients still use."""
     ids = {each.name: each.id for each in (await client.cluster.list()).members}
     await accepted(lambda: client.cluster.remove(ids["b"]))
@@ -223,7 +223,7 @@ def at_other_address(*names: str) -> Break:
     """Give these members peer URLs with 127.0.0.2. `doctor` does not count this address as
     localhost, so the members seem to be on other machines."""
 
-    async def move(cluster: RawCluster, client: EtcdClient) -> None:
+    async def move(cluster: RawCluster, client: CoreClient) -> None:
         ids = {each.name: each.id for each in (await client.cluster.list()).members}
         for name in names:
             member = cluster.members[name]
@@ -235,7 +235,7 @@ def at_other_address(*names: str) -> Break:
     return move
 
 
-async def half_upgraded(cluster: RawCluster, client: EtcdClient) -> None:
+async def half_upgraded(cluster: RawCluster, client: CoreClient) -> None:
     newer = next(
         each for each in found_binaries() if each.line > cluster.members["b"].binaries.line
     )
@@ -248,7 +248,7 @@ async def half_upgraded(cluster: RawCluster, client: EtcdClient) -> None:
 # Data
 
 
-async def other_value(cluster: RawCluster, client: EtcdClient) -> None:
+async def other_value(cluster: RawCluster, client: CoreClient) -> None:
     """Change one byte in the database of a member."""
     await client.kv.put("canary", "A" * 64)
     await client.kv.put("after", "it")
@@ -262,7 +262,7 @@ async def other_value(cluster: RawCluster, client: EtcdClient) -> None:
     await started_again(cluster, member)
 
 
-async def full(cluster: RawCluster, client: EtcdClient) -> None:
+async def full(cluster: RawCluster, client: CoreClient) -> None:
     try:
         for number in range(64):
             await client.kv.put(f"fill/{number}", b"x" * MIB)
@@ -271,21 +271,21 @@ async def full(cluster: RawCluster, client: EtcdClient) -> None:
     raise AssertionError("the database was not full")
 
 
-async def nearly_full(cluster: RawCluster, client: EtcdClient) -> None:
+async def nearly_full(cluster: RawCluster, client: CoreClient) -> None:
     number = 0
     while (await client.maintenance.status()).db_size < 25 * MIB:
         number += 1
         await client.kv.put(f"fill/{number}", b"x" * (MIB // 2))
 
 
-async def small_quota(cluster: RawCluster, client: EtcdClient) -> None:
+async def small_quota(cluster: RawCluster, client: CoreClient) -> None:
     """Fill the database of one member that has a smaller quota. Then the whole cluster accepts no
     more writes."""
     await restarted_with("--quota-backend-bytes", str(32 * MIB))(cluster, client)
     await full(cluster, client)
 
 
-async def freed_but_alarmed(cluster: RawCluster, client: EtcdClient) -> None:
+async def freed_but_alarmed(cluster: RawCluster, client: CoreClient) -> None:
     """Fill the database, then delete the keys and defragment all members. Only the alarm is
     left."""
     await full(cluster, client)
@@ -296,7 +296,7 @@ async def freed_but_alarmed(cluster: RawCluster, client: EtcdClient) -> None:
         await client.at(member.client_url).maintenance.defragment()
 
 
-async def fragmented(cluster: RawCluster, client: EtcdClient) -> None:
+async def fragmented(cluster: RawCluster, client: CoreClient) -> None:
     for number in range(130):
         await client.kv.put("same", bytes([number]) * MIB)
     revision = (await client.maintenance.status()).revision
@@ -306,12 +306,12 @@ async def fragmented(cluster: RawCluster, client: EtcdClient) -> None:
         await asyncio.sleep(0.5)
 
 
-async def corrupt_alarm(cluster: RawCluster, client: EtcdClient) -> None:
+async def corrupt_alarm(cluster: RawCluster, client: CoreClient) -> None:
     member = (await client.cluster.list()).members[0]
     await client.maintenance.activate_alarm(Alarm(member.id, AlarmType.CORRUPT))
 
 
-async def foreign_alarm(cluster: RawCluster, client: EtcdClient) -> None:
+async def foreign_alarm(cluster: RawCluster, client: CoreClient) -> None:
     """Raise an alarm for a member that does not exist. A restored backup brings such an alarm if
     its cluster was full."""
     await client.maintenance.activate_alarm(Alarm(0xABCDEF, AlarmType.NOSPACE))
@@ -321,7 +321,7 @@ async def foreign_alarm(cluster: RawCluster, client: EtcdClient) -> None:
 
 
 def restarted_with(*flags: str, of: str = "b") -> Break:
-    async def restart(cluster: RawCluster, client: EtcdClient) -> None:
+    async def restart(cluster: RawCluster, client: CoreClient) -> None:
         cluster.members[of].kill()
         await started_again(cluster, cluster.members[of], *flags)
 
@@ -337,7 +337,7 @@ async def started_again(cluster: RawCluster, member: RawMember, *flags: str) -> 
 # Users
 
 
-async def with_users(cluster: RawCluster, client: EtcdClient) -> None:
+async def with_users(cluster: RawCluster, client: CoreClient) -> None:
     await client.auth.add_user("root", PASSWORD)
     await client.auth.add_role("root")
     await client.auth.grant_role("root", "root")
@@ -357,7 +357,7 @@ def shows(
     """Give one member another certificate for its client port, but not for its peer port. With
     `foreign`, another authority signs it."""
 
-    async def change(cluster: RawCluster, client: EtcdClient) -> None:
+    async def change(cluster: RawCluster, client: CoreClient) -> None:
         assert cluster.pki is not None
         pki = cluster.pki
         if foreign:
@@ -372,13 +372,13 @@ def shows(
     return change
 
 
-async def everything_expired(cluster: RawCluster, client: EtcdClient) -> None:
+async def everything_expired(cluster: RawCluster, client: CoreClient) -> None:
     """etcd reads its certificates for each connection, so new files take effect at once."""
     assert cluster.pki is not None
     issue_certificate(cluster.pki, "server", ("127.0.0.1",), -2, ("server", "client"))
 
 
-async def peer_expired(cluster: RawCluster, client: EtcdClient) -> None:
+async def peer_expired(cluster: RawCluster, client: CoreClient) -> None:
     """The cluster goes on working until a member restarts."""
     assert cluster.pki is not None
     member = cluster.members["b"]

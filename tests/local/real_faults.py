@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.versions import Version
@@ -93,7 +93,7 @@ async def first_finding(fault: RealFault, binaries: Binaries, folder: Path) -> F
         return next(iter(found.findings), None)
 
 
-async def settled(client: EtcdClient) -> None:
+async def settled(client: CoreClient) -> None:
     """Wait until the member list has the client URLs of all members. They publish them shortly
     after their start."""
     while True:
@@ -103,16 +103,16 @@ async def settled(client: EtcdClient) -> None:
         await asyncio.sleep(0.05)
 
 
-def client_of(cluster: RawCluster) -> EtcdClient:
+def client_of(cluster: RawCluster) -> CoreClient:
     if cluster.pki is None:
-        return EtcdClient(cluster.endpoints)
+        return CoreClient(cluster.endpoints)
     folder = cluster.pki.folder
     tls = Tls(
         ca=cluster.pki.authority,
         cert=(folder / "client.pem").read_bytes(),
         key=(folder / "client-key.pem").read_bytes(),
     )
-    return EtcdClient(cluster.endpoints, tls=tls)
+    return CoreClient(cluster.endpoints, tls=tls)
 
 
 NOTHING_THERE = "http://127.0.0.1:9"
@@ -219,7 +219,7 @@ def is_as_expected(fault: RealFault, found: Finding | None) -> bool:
 # Healthy clusters
 
 
-async def with_learner(cluster: RawCluster, client: EtcdClient) -> None:
+async def with_learner(cluster: RawCluster, client: CoreClient) -> None:
     new = cluster.new_member("d")
     await by.added(client, new.peer_url, learner=True)
     new.start(cluster.initial_cluster, "existing")

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.sync_client import shared_loop
 from etcdpilot.etcd.txn import Put
 from etcdpilot.hosts.data import look_at_data
@@ -27,7 +27,7 @@ in_the_long_form = pytest.mark.skipif(
 KEYS, SIZE = (100_000, 5_000) if LONG else (300, 200)
 
 
-async def fill(client: EtcdClient, keys: int = KEYS, size: int = SIZE) -> None:
+async def fill(client: CoreClient, keys: int = KEYS, size: int = SIZE) -> None:
     """Write keys, delete one, create leases, users and roles, and enable authentication."""
     await fill_in_bulk(client, keys, size)
     await client.kv.delete("/bulk/00000007")

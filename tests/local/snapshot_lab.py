@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.txn import Delete, Put
 from tests.local.raw_etcd import Binaries, RawCluster
 
@@ -21,7 +21,7 @@ class Filled:
     """A running member, a client for it, and etcd's programs of the same version."""
 
     cluster: RawCluster
-    client: EtcdClient
+    client: CoreClient
     binaries: Binaries
     folder: Path
 
@@ -34,7 +34,7 @@ class Filled:
         return path
 
     @property
-    def member(self) -> EtcdClient:
+    def member(self) -> CoreClient:
         return self.client.at(self.cluster.endpoints[0])
 
     def status(self, snapshot: Path) -> dict[str, object]:
@@ -57,12 +57,12 @@ class Filled:
 async def one_member(binaries: Binaries, folder: Path, *extra: str) -> AsyncIterator[Filled]:
     async with (
         RawCluster(binaries, folder / "member", members=1, tls=False, extra=extra) as cluster,
-        EtcdClient(cluster.endpoints, timeout=30) as client,
+        CoreClient(cluster.endpoints, timeout=30) as client,
     ):
         yield Filled(cluster, client, binaries, folder)
 
 
-async def fill_with_everything(client: EtcdClient) -> int:
+async def fill_with_everything(client: CoreClient) -> int:
     """Write, delete and recreate keys, alone and in a transaction, and create a lease, a role and a
     user. Returns the last revision."""
     for number in range(60):
@@ -82,7 +82,7 @@ async def fill_with_everything(client: EtcdClient) -> int:
 
 
 async def fill_in_bulk(
-    client: EtcdClient, keys: int, size: int, *, prefix: str = "/bulk/", seed: int = 1
+    client: CoreClient, keys: int, size: int, *, prefix: str = "/bulk/", seed: int = 1
 ) -> None:
     """Write `keys` keys with `size` random bytes each, a hundred in each transaction."""
     chance = random.Random(seed)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.measuring import MEASURE, measured
 from etcdpilot.model.errors import Refused
@@ -24,7 +24,7 @@ async def test_a_measurement_has_all_times_and_leaves_no_keys(
 ):
     async with (
         RawCluster(usual_binaries()[-1], tmp_path, members=1, tls=False) as cluster,
-        EtcdClient(cluster.endpoints) as client,
+        CoreClient(cluster.endpoints) as client,
     ):
         found = await measure_performance(client, 50, 3, may_disturb=True)
         assert len(found.put.values) > 20 and found.put.at(0.5) > 0
@@ -62,7 +62,7 @@ def test_a_disk_is_measured_and_no_link_of_etcds_user_is_followed(tmp_path: Path
 async def test_a_user_needs_permission_for_the_keys_of_the_measurement_only(tmp_path: Path):
     async with (
         RawCluster(usual_binaries()[-1], tmp_path, members=1, tls=False) as cluster,
-        EtcdClient(cluster.endpoints) as admin,
+        CoreClient(cluster.endpoints) as admin,
     ):
         await admin.auth.add_role("perf")
         await admin.auth.permit("perf", Access.READWRITE, PREFIX, prefix=True)
@@ -71,9 +71,9 @@ async def test_a_user_needs_permission_for_the_keys_of_the_measurement_only(tmp_
             if role:
                 await admin.auth.grant_role(name, role)
         await admin.auth.enable()
-        async with EtcdClient(cluster.endpoints, user="measurer", password="secret") as client:
+        async with CoreClient(cluster.endpoints, user="measurer", password="secret") as client:
             found = await measure_performance(client, 50, 3, may_disturb=True)
             assert found.put.values and not found.stopped
-        async with EtcdClient(cluster.endpoints, user="guest", password="secret") as client:
+        async with CoreClient(cluster.endpoints, user="guest", password="secret") as client:
             with pytest.raises(Denied):
                 await measure_performance(client, 50, 3)

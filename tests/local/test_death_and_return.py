@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import WatchEvent
 from etcdpilot.testing.local_cluster import LocalCluster
@@ -36,7 +36,7 @@ class Writer:
     """Writes one key after another, each once. `acknowledged` has the numbers of those that etcd
     has confirmed."""
 
-    def __init__(self, client: EtcdClient) -> None:
+    def __init__(self, client: CoreClient) -> None:
         self.client, self.tried = client, 0
         self.acknowledged: list[int] = []
 
@@ -55,7 +55,7 @@ class Writer:
                 await asyncio.sleep(0.01)
 
 
-async def watch(client: EtcdClient, seen: list[tuple[str, int]], stands: asyncio.Event) -> None:
+async def watch(client: CoreClient, seen: list[tuple[str, int]], stands: asyncio.Event) -> None:
     async with client.watch(PREFIX, prefix=True) as events:
         stands.set()
         async for item in events:
@@ -65,7 +65,7 @@ async def watch(client: EtcdClient, seen: list[tuple[str, int]], stands: asyncio
 
 async def through(
     cluster: LocalCluster, harm: str
-) -> tuple[Writer, list[tuple[str, int]], EtcdClient]:
+) -> tuple[Writer, list[tuple[str, int]], CoreClient]:
     client = cluster.client()
     writer = Writer(client)
     seen: list[tuple[str, int]] = []

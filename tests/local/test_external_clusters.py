@@ -17,7 +17,7 @@ import pytest
 import pytest_asyncio
 
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.observing.external import find_cluster
@@ -48,11 +48,11 @@ def here(tmp_path: Path, cluster: RawCluster) -> Folder:
     return Folder.at(tmp_path, **said)
 
 
-def client(cluster: RawCluster) -> EtcdClient:
+def client(cluster: RawCluster) -> CoreClient:
     assert cluster.pki is not None
     certificate, key = ((cluster.folder / f"{name}.pem").read_bytes() for name in CLIENT)
     tls = Tls(cluster.pki.authority, certificate, key)
-    return EtcdClient(cluster.endpoints, tls, timeout=30)
+    return CoreClient(cluster.endpoints, tls, timeout=30)
 
 
 async def test_commands_take_the_options_or_the_variables_of_etcdctl(

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import LockLost
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.crash_injection import WITH_CRASH
@@ -97,7 +97,7 @@ async def try_to_change(endpoints: tuple[str, ...]) -> None:
         asked.append("may I?")
         raise LockLost("Lost.")
 
-    async with EtcdClient(endpoints, before_change=refuse) as client:
+    async with CoreClient(endpoints, before_change=refuse) as client:
         before = (await client.cluster.list()).members
         here = client.at(client.endpoints[0])
         changes = (

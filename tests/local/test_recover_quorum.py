@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import ClusterFailed
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
@@ -83,7 +83,7 @@ def test_a_write_that_was_acknowledged_right_before_the_crash_is_recovered(
     up(cluster, etcd)
     members, leader = cluster.members(), cluster.leader()
 
-    async def write_and_crash(client: EtcdClient) -> None:
+    async def write_and_crash(client: CoreClient) -> None:
         for number in range(5):
             await client.kv.put(f"acknowledged {number}", "1")
         for process in members.values():
@@ -124,7 +124,7 @@ def write_to_one_log(cluster: Restoring, leader: str, count: int) -> list[str]:
     members = cluster.members()
     others = [name for name in members if name != leader]
 
-    async def write(client: EtcdClient) -> None:
+    async def write(client: CoreClient) -> None:
         there = client.at(f"https://127.0.0.1:{cluster.ports[int(leader[-1])][0]}")
         await there.kv.get("kept")  # connects, because the leader soon gives up
         for name in others:

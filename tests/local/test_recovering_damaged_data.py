@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.wal import records
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
@@ -44,7 +44,7 @@ def with_an_early_database(cluster: Restoring, etcd: Etcd, *options: str) -> Pat
         cluster.edit("etcd:\n", f"etcd:\n  options: {{{', '.join(options)}}}\n")
     cluster.run("apply", "--yes")
 
-    async def write(client: EtcdClient) -> None:
+    async def write(client: CoreClient) -> None:
         own = client.at(f"https://127.0.0.1:{cluster.ports[0][0]}")
         for number in range(KEYS):
             await own.kv.put(f"/app/{number:03}", "1")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.belonging import is_of_cluster
@@ -52,7 +52,7 @@ async def test_key_count_and_hash_of_a_snapshot_equal_those_of_etcdutl(
         await _require_agreement(member, "living again")
 
 
-async def fill_with_everything_else(client: EtcdClient) -> None:
+async def fill_with_everything_else(client: CoreClient) -> None:
     for number in range(0, 60, 5):
         await client.kv.put(f"/a/{number:03}", "after the compaction")
     await client.kv.delete("/t/", prefix=True)
@@ -174,7 +174,7 @@ async def test_a_snapshot_tells_its_own_cluster_from_another(
         RawCluster(
             binaries, tmp_path / "cluster", tls=False, extra=("--strict-reconfig-check=false",)
         ) as cluster,
-        EtcdClient(cluster.endpoints) as client,
+        CoreClient(cluster.endpoints) as client,
     ):
         members = await client.cluster.list()
         gone = next(one for one in members.members if one.name == "c")
@@ -191,7 +191,7 @@ async def test_a_snapshot_tells_its_own_cluster_from_another(
     assert verify(path).sound
 
 
-async def _wait_until_applied(member: EtcdClient) -> None:
+async def _wait_until_applied(member: CoreClient) -> None:
     """Repeat a linearizable read until it succeeds. Then this member has applied all committed
     changes. It fails during an election."""
     deadline = asyncio.get_running_loop().time() + 15
@@ -204,7 +204,7 @@ async def _wait_until_applied(member: EtcdClient) -> None:
             await asyncio.sleep(0.1)
 
 
-async def _remove_when_healthy(client: EtcdClient, member: int) -> None:
+async def _remove_when_healthy(client: CoreClient, member: int) -> None:
     """Repeat the removal until it succeeds: right after its start, a member may not yet consider
     its peers healthy."""
     deadline = asyncio.get_running_loop().time() + 15
@@ -270,7 +270,7 @@ async def test_a_restored_cluster_with_a_bumped_revision_is_read_as_it_says(
     subprocess.run(
         [binaries.etcdutl, "snapshot", "restore", old, *arguments], check=True, capture_output=True
     )
-    async with cluster, EtcdClient(cluster.endpoints) as client:
+    async with cluster, CoreClient(cluster.endpoints) as client:
         member = Filled(cluster, client, binaries, tmp_path)
         await client.kv.put("/after", "the restore")
         path = await member.save("restored")

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.workflows import cluster_file, opening
 from lab.probes import until
@@ -51,7 +51,7 @@ def small_cluster(folder: Folder, etcd: Etcd) -> None:
     folder.run("apply", "--yes")
 
 
-async def writing(folder: Folder, work: Callable[[EtcdClient], Awaitable[int]]) -> int:
+async def writing(folder: Folder, work: Callable[[CoreClient], Awaitable[int]]) -> int:
     chosen, _ = cluster_file.read_file(folder.path / "cluster.yaml")
     async with opening.open_cluster(chosen, folder.path / ".etcdpilot" / "dev") as site:
         return await work(site.connection.client())
@@ -64,7 +64,7 @@ def fill(folder: Folder) -> int:
     etcd answers the write that raises the alarm with an error, but still carries it out.
     """
 
-    async def work(client: EtcdClient) -> int:
+    async def work(client: CoreClient) -> int:
         await client.kv.put("/kept", "as it was")
         for number in range(1, 40):
             try:
@@ -79,7 +79,7 @@ def fill(folder: Folder) -> int:
 def put_large(folder: Folder, keys: int) -> int:
     """Write keys of a million bytes. Returns how many the database accepted."""
 
-    async def work(client: EtcdClient) -> int:
+    async def work(client: CoreClient) -> int:
         for number in range(keys):
             try:
                 await client.kv.put(f"/full/{number}", "x" * 1_000_000)

@@ -152,14 +152,17 @@ def python_names():
     yield "pytest options", re.findall(r'add(?:option|ini)\(\s*"([^"]+)"', source)
 
 
+def of_model(name):
+    """The module of `model/` with this name, which may be in a subfolder."""
+    package = Path(etcdpilot.__file__).parent
+    (file,) = (package / "model").rglob(f"{name}.py")
+    return importlib.import_module(".".join(file.relative_to(package.parent).with_suffix("").parts))
+
+
 def names_in_json():
-    from etcdpilot.model.events import Event
-
-    from etcdpilot.model import codec
-    from etcdpilot.model.steps import Step
-
+    codec = of_model("codec")
     former = getattr(codec, "FORMER_NAMES", {})
-    for title, kinds in (("steps", Step), ("events", Event)):
+    for title, kinds in (("steps", of_model("steps").Step), ("events", of_model("events").Event)):
         present = [each.__name__ for each in typing.get_args(kinds)]
         yield title, present + [name for name, now in former.items() if now in present]
 
@@ -176,8 +179,6 @@ def names():
 
 def first_member(path, adapted=lambda spec: spec):
     """The texts of its files, and what its certificates are made from."""
-    from etcdpilot.model.observation import Marker
-
     from etcdpilot.model.codec import encode
     from etcdpilot.rendering.options import InitialCluster
 
@@ -189,7 +190,9 @@ def first_member(path, adapted=lambda spec: spec):
     spec = adapted(load(Path(path).read_text(), "cluster.yaml", "/srv/cluster").spec)
     member = spec.members[0]
     peers = tuple((each.name, each.advertise_peer_urls) for each in spec.members)
-    marker = Marker(spec.name, member.name, "ab", ((member.name, "1"),), "hash", 0)
+    marker = of_model("observation").Marker(
+        spec.name, member.name, "ab", ((member.name, "1"),), "hash", 0
+    )
     files = member_files(spec, member, InitialCluster("existing", "token", peers), marker)
     return [encode(file) for file in (*certificate_files(spec, member), *files)]
 

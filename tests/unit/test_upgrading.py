@@ -199,7 +199,7 @@ def test_the_databases_that_an_upgrade_checks_are_not_copied_to_tmp(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     """/tmp is often small, and in memory."""
-    for name in ("require_no_alarm", "check_second_store"):
+    for name in ("require_no_alarm", "way_back", "require_no_v2_data"):
         monkeypatch.setattr(applying, name, AsyncMock())
     copied = AsyncMock(return_value=())
     monkeypatch.setattr(applying, "stored_members", copied)

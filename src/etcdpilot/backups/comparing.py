@@ -28,14 +28,14 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
 
 CALL_SECONDS = 60.0
 SPREAD, NEWEST = 64, 16  # records of a sample: from all revisions, and from the last ones
 
 
 async def compared_with(
-    member: EtcdClient,
+    member: CoreClient,
     verdict: Verdict,
     path: Path,
     *,
@@ -63,7 +63,7 @@ async def compared_with(
 
 
 async def hash_of_member(
-    member: EtcdClient, revision: int, seconds: float = CALL_SECONDS
+    member: CoreClient, revision: int, seconds: float = CALL_SECONDS
 ) -> KeysHash:
     """The member commits nothing meanwhile."""
     answer = await member.maintenance.hash_of_keys(revision, timeout=seconds)
@@ -71,7 +71,7 @@ async def hash_of_member(
 
 
 async def by_hash(
-    member: EtcdClient, verdict: Verdict, path: Path, revision: int, arrival: Arrival | None
+    member: CoreClient, verdict: Verdict, path: Path, revision: int, arrival: Arrival | None
 ) -> Verdict:
     live = await hash_of_member(member, revision)
     if verdict.hash_of_keys == live:
@@ -92,7 +92,7 @@ def judged(verdict: Verdict, how: KeysCompared, difference: str) -> Verdict:
     return replace(verdict, faults=faults, keys_compared=how)
 
 
-async def present_keys(member: EtcdClient, path: Path, revision: int) -> str:
+async def present_keys(member: CoreClient, path: Path, revision: int) -> str:
     """The first difference; empty if there is none."""
     from etcdpilot.observing.comparing import digest, read_snapshot
 
@@ -103,7 +103,7 @@ async def present_keys(member: EtcdClient, path: Path, revision: int) -> str:
     return differs(next(iter(left)), revision) if left else ""
 
 
-async def sampled_keys(member: EtcdClient, path: Path) -> str:
+async def sampled_keys(member: CoreClient, path: Path) -> str:
     """The first difference; empty if there is none. Records that the member has compacted since
     are left out, but Compacted is raised if that leaves none."""
     from etcdpilot.etcd.errors import Compacted

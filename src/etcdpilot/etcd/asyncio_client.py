@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.copies import Mirror
 
 
-class Client(core.EtcdClient, Kv):
+class Client(core.CoreClient, Kv):
     """A client of an etcd cluster, for asyncio:
 
         async with etcdpilot.Client("https://etcd-1:2379", Tls.from_files("ca.crt")) as etcd:

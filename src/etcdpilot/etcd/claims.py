@@ -13,7 +13,7 @@ from dataclasses import field
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, Lost, NotFound, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.etcd.keep_alive import KeptLease
 from etcdpilot.etcd.keys import queue_of
@@ -50,7 +50,7 @@ class Held:
 class Claim:
     """One client's place in the queue for a lock."""
 
-    def __init__(self, client: EtcdClient, name: str, value: str | bytes, ttl: int) -> None:
+    def __init__(self, client: CoreClient, name: str, value: str | bytes, ttl: int) -> None:
         self._client, self._name, self._value, self._ttl = client, name, value, ttl
         self._prefix = queue_of(name)
         self._queued = False
@@ -160,7 +160,7 @@ class Claim:
         return TimeoutError(f"{self._name} is still held by another")
 
 
-async def until_deleted(client: EtcdClient, key: KeyValue, revision: int) -> None:
+async def until_deleted(client: CoreClient, key: KeyValue, revision: int) -> None:
     """Wait until this key is deleted. It existed at `revision`."""
     while True:
         deletions = client.watch(key.key, start_revision=revision + 1, puts=False)
@@ -213,7 +213,7 @@ class Lock:
     """
 
     def __init__(
-        self, client: EtcdClient, name: str, value: str | bytes, ttl: int, wait: float | None
+        self, client: CoreClient, name: str, value: str | bytes, ttl: int, wait: float | None
     ) -> None:
         self._client, self._name, self._value = client, name, value
         self._ttl, self._wait = ttl, wait

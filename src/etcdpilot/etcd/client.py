@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 TIMEOUT_SECONDS = 5.0
 
 
-class EtcdClient:
+class CoreClient:
     """Reaches etcd through any of its endpoints. `timeout` is the limit for each call in seconds,
     including retries.
 

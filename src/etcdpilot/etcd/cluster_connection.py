@@ -13,7 +13,7 @@ from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.login import Password
     from etcdpilot.model.advice import Advice
 
@@ -78,7 +78,7 @@ class ClusterConnection:
         self.without_quorum = False  # whether no member answered a read the last time
         self.distance = 0.0  # seconds to connect to the most distant member
         self.before_change: BeforeChange | None = None  # awaited before every changing call
-        self._client: EtcdClient | None = None
+        self._client: CoreClient | None = None
 
     def log_in_as(self, user: str, password: Password) -> None:
         """For clusters with etcd's auth enabled. Applies to the next client."""
@@ -123,14 +123,14 @@ class ClusterConnection:
         self.distance = max(reached.values(), default=0.0)
         return frozenset(reached)
 
-    def client(self) -> EtcdClient:
+    def client(self) -> CoreClient:
         if self._client is None:
             from etcdpilot.etcd.channels import Tls
-            from etcdpilot.etcd.client import EtcdClient
+            from etcdpilot.etcd.client import CoreClient
 
             given = self.credentials
             tls = Tls(ca=given.ca, cert=given.certificate, key=given.key) if given else None
-            self._client = EtcdClient(
+            self._client = CoreClient(
                 self.usable,
                 tls=tls,
                 user=self.user,

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Iterator, Mapping
 from types import TracebackType
 
 from etcdpilot.etcd.calls import cancel_and_wait
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, EtcdError
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.watch import Watcher
@@ -21,7 +21,7 @@ PAUSE = 0.2
 class PrefixCopy:
     """`keys` is the state at `revision`, never half of a transaction."""
 
-    def __init__(self, client: EtcdClient, prefix: str | bytes) -> None:
+    def __init__(self, client: CoreClient, prefix: str | bytes) -> None:
         self._client, self._prefix = client, prefix
         self.keys: dict[bytes, KeyValue] = {}
         self.revision = 0
@@ -83,7 +83,7 @@ class Mirror(Mapping[str, bytes]):
     revision at a time, never half of a transaction.
     """
 
-    def __init__(self, client: EtcdClient, prefix: str) -> None:
+    def __init__(self, client: CoreClient, prefix: str) -> None:
         self._client = client
         self._copy = PrefixCopy(client, prefix)
         self._changed = asyncio.Event()
@@ -153,7 +153,7 @@ class Mirror(Mapping[str, bytes]):
         await cancel_and_wait(self._following)
 
 
-async def follow_leader(client: EtcdClient, name: str) -> AsyncGenerator[KeyValue | None, None]:
+async def follow_leader(client: CoreClient, name: str) -> AsyncGenerator[KeyValue | None, None]:
     """The leader's key now and after each change. None while there is no leader."""
     copy = PrefixCopy(client, queue_of(name))
     await copy.load()

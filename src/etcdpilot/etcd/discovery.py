@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
@@ -52,12 +52,12 @@ async def new_in_etcd(
 ) -> str:
     """Write the size under a random token, as etcd 3.6 and newer read it."""
     token = secrets.token_hex(16)
-    async with EtcdClient(endpoints, credentials(endpoints, cacert, cert, key)) as client:
+    async with CoreClient(endpoints, credentials(endpoints, cacert, cert, key)) as client:
         await write_size(client, token, size)
     return token
 
 
-async def write_size(client: EtcdClient, token: str, size: int) -> None:
+async def write_size(client: CoreClient, token: str, size: int) -> None:
     await client.kv.put(f"{PREFIX}/{token}/_config/size", str(size))
 
 
@@ -75,7 +75,7 @@ class Registered:
         return len(self.members) >= self.size
 
 
-async def registered(client: EtcdClient, token: str) -> Registered:
+async def registered(client: CoreClient, token: str) -> Registered:
     """Refused if the token has no valid size."""
     size_key = await client.kv.get(f"{PREFIX}/{token}/_config/size")
     if size_key is None:
@@ -89,7 +89,7 @@ async def registered(client: EtcdClient, token: str) -> Registered:
     return Registered(size, members, found.header.revision)
 
 
-async def join(client: EtcdClient, token: str, member_id: str, value: str) -> tuple[str, ...]:
+async def join(client: CoreClient, token: str, member_id: str, value: str) -> tuple[str, ...]:
     """Register one member and wait for the others. Returns the values of the first `size` members,
     which form the cluster.
 

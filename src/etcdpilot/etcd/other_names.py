@@ -112,6 +112,7 @@ MODULES = {
     ("etcdpilot", "watch"): "async for event in client.watch(KEY)",
     ("etcdpilot.etcd", "Etcd"): CLIENT_IMPORT,
     ("etcdpilot.etcd", "EtcdClient"): CLIENT_IMPORT,
+    ("etcdpilot.etcd.client", "Client"): CLIENT_IMPORT,
     ("etcdpilot.etcd.client", "EtcdClient"): CLIENT_IMPORT,
     ("etcdpilot.etcd.keep_alive", "keep_alive"): "async with client.leases.keep(SECONDS)",
     ("etcdpilot.etcd.watch", "Watch"): "async for event in client.watch(KEY)",

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from etcdpilot.etcd.calls import cancel_and_wait
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
 
 PAUSE = 0.2
@@ -15,7 +15,7 @@ PAUSE = 0.2
 
 @asynccontextmanager
 async def registered(
-    client: EtcdClient, key: str | bytes, value: str | bytes, ttl: int
+    client: CoreClient, key: str | bytes, value: str | bytes, ttl: int
 ) -> AsyncIterator[None]:
     """Keep a key in etcd while the block runs. If its lease expires during an outage, the key is
     written again afterwards. Raises the error of the first write."""

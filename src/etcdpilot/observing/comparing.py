@@ -13,7 +13,7 @@ from hashlib import blake2b
 from math import inf
 from pathlib import Path
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_keys
@@ -35,7 +35,7 @@ class Comparison:
     differences: tuple[str, ...]
 
 
-async def compared(path: Path, client: EtcdClient, began: float = inf) -> Comparison:
+async def compared(path: Path, client: CoreClient, began: float = inf) -> Comparison:
     """Needs about 150 bytes of memory for each key. The cluster is read at one revision.
 
     `began`: when the restore began, in the time of the event loop. Leases that may have ended since
@@ -69,7 +69,7 @@ def digest(pair: KeyValue) -> bytes:
 
 
 async def key_differences(
-    left: dict[bytes, bytes], client: EtcdClient, may_have_ended: Callable[[int], bool]
+    left: dict[bytes, bytes], client: CoreClient, may_have_ended: Callable[[int], bool]
 ) -> AsyncIterator[str]:
     async for pair in client.kv.scan():
         before = left.pop(pair.key, None)
@@ -83,7 +83,7 @@ async def key_differences(
 
 
 async def lease_differences(
-    tables: Tables, client: EtcdClient, may_have_ended: Callable[[int], bool]
+    tables: Tables, client: CoreClient, may_have_ended: Callable[[int], bool]
 ) -> AsyncIterator[str]:
     granted = {lease.id: lease.ttl for lease in tables.leases}
     alive = set(await client.leases.list())
@@ -107,7 +107,7 @@ async def lease_differences(
                 )
 
 
-async def auth_differences(tables: Tables, client: EtcdClient) -> AsyncIterator[str]:
+async def auth_differences(tables: Tables, client: CoreClient) -> AsyncIterator[str]:
     users = {user.name: tuple(sorted(user.roles)) for user in tables.users}
     there = {
         name: tuple(sorted(await client.auth.roles_of(name))) for name in await client.auth.users()
@@ -127,7 +127,7 @@ def stored(role: StoredRole) -> tuple[tuple[str, bytes, bytes], ...]:
     return tuple(sorted((each.kind, each.key, each.range_end) for each in role.permissions))
 
 
-async def permissions(client: EtcdClient, role: str) -> tuple[tuple[str, bytes, bytes], ...]:
+async def permissions(client: CoreClient, role: str) -> tuple[tuple[str, bytes, bytes], ...]:
     found = await client.auth.permissions_of(role)
     return tuple(sorted((each.access.value, each.key, each.range_end) for each in found))
 

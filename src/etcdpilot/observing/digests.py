@@ -32,7 +32,7 @@ from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.observing.members import cause_of
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
 
 Digests = dict[str, Known[Digest] | Unknown]
 
@@ -48,7 +48,7 @@ NUMBERS = struct.Struct("<6q")
 class AnsweringMember:
     """A member that answers. `client` talks only to this one."""
 
-    client: EtcdClient
+    client: CoreClient
     status: MemberStatus
 
 

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from typing import TypeVar
 
 from etcdpilot.etcd.authorities import system_authorities
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection, listens_behind
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied
@@ -220,7 +220,7 @@ def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
 
 
 async def asked_again(
-    member: MemberEvidence, endpoint: Endpoint, client: EtcdClient, context: ssl.SSLContext | None
+    member: MemberEvidence, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None
 ) -> MemberEvidence:
     found = await ask_member(member.name, endpoint, client, context, DECIDING_SECONDS)
     return replace(found, entry=member.entry, accepts=member.accepts, handshake=member.handshake)
@@ -340,7 +340,7 @@ def context_of(connection: ClusterConnection) -> ssl.SSLContext | None:
 
 
 async def ask_member(
-    name: str, endpoint: Endpoint, client: EtcdClient, context: ssl.SSLContext | None, within: float
+    name: str, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None, within: float
 ) -> MemberEvidence:
     pinned = client.at(endpoint)
     (status, denied), read, listed, metrics, variables = await asyncio.gather(
@@ -364,7 +364,7 @@ async def ask_member(
 
 
 async def status_or_denial(
-    pinned: EtcdClient, within: float
+    pinned: CoreClient, within: float
 ) -> tuple[Known[MemberStatus] | Unknown, Unknown | None]:
     """The second says that the member works, but tells this user nothing."""
     try:
@@ -382,7 +382,7 @@ async def asked(call: Callable[[], Awaitable[Value]]) -> Known[Value] | Unknown:
         return unanswered(error)
 
 
-async def reads(client: EtcdClient, within: float) -> Known[bool] | Unknown:
+async def reads(client: CoreClient, within: float) -> Known[bool] | Unknown:
     """Whether it answers a linearizable read."""
     try:
         await read_a_key(client, within)
@@ -425,7 +425,7 @@ def read_clock(found: Known[HttpAnswer] | Unknown) -> Known[float] | Unknown:
 
 
 async def hashes_of(
-    client: EtcdClient,
+    client: CoreClient,
     members: Sequence[MemberEvidence],
     ways: Ways,
     effort: Effort,

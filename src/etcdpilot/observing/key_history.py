@@ -10,14 +10,14 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.watch import Watcher
 
 # How long the watch of a history must be quiet: etcd sends what is old every 100 ms.
 QUIET_SECONDS, LONGEST_SECONDS = 0.35, 30.0
 
 
-async def history(client: EtcdClient, key: bytes) -> tuple[WatchEvent, ...]:
+async def history(client: CoreClient, key: bytes) -> tuple[WatchEvent, ...]:
     """Every revision of a key that is still kept, oldest first; a delete is one too."""
     present = await client.kv.range(key)
     oldest = 1
@@ -36,7 +36,7 @@ async def history(client: EtcdClient, key: bytes) -> tuple[WatchEvent, ...]:
     return tuple(events)
 
 
-async def _before(client: EtcdClient, key: bytes, oldest: int) -> KeyValue | None:
+async def _before(client: CoreClient, key: bytes, oldest: int) -> KeyValue | None:
     """What the key was at the oldest revision, which may have been written long before it."""
     if oldest <= 1:
         return None
@@ -47,7 +47,7 @@ async def _before(client: EtcdClient, key: bytes, oldest: int) -> KeyValue | Non
 
 
 async def _changes(
-    client: EtcdClient, key: bytes, oldest: int, until: int, now: KeyValue | None
+    client: CoreClient, key: bytes, oldest: int, until: int, now: KeyValue | None
 ) -> list[WatchEvent]:
     events: list[WatchEvent] = []
     async with (

@@ -24,7 +24,7 @@ from etcdpilot.model.state.returned import BEFORE, OfFormerCluster
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # with gRPC
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
 
 # `status` must answer within a second. A command that changes the cluster waits longer, because it
 # must not take a slow member for one that is down. Distant members get more time: connecting, the
@@ -305,14 +305,14 @@ async def former_cluster_at(
         await own.close()
 
 
-async def read_a_key(pinned: EtcdClient, within: float) -> None:
+async def read_a_key(pinned: CoreClient, within: float) -> None:
     """A linearizable read; ClusterFailed without an answer. etcd looks at permissions only after
     the members have agreed, so a refusal proves that they did."""
     with suppress(Denied):
         await pinned.kv.get("etcdpilot", timeout=within)
 
 
-async def own_status(pinned: EtcdClient, within: float) -> MemberStatus:
+async def own_status(pinned: CoreClient, within: float) -> MemberStatus:
     """What a member says of itself. ClusterFailed where that names a version that is none: all
     others must still be operated, and this one removed."""
     answer = await pinned.maintenance.status(timeout=within)

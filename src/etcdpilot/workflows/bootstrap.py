@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from etcdpilot.etcd import discovery
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.identifiers import as_hex, member_id
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, Refused
@@ -115,7 +115,7 @@ async def settle_v3(
         noted = replace(noted, token=settings.token or secrets.token_hex(16), listed=not itself)
         keep(noted)
     tls = discovery.credentials(settings.endpoints, settings.cacert, settings.cert, settings.key)
-    async with EtcdClient(settings.endpoints, tls) as client:
+    async with CoreClient(settings.endpoints, tls) as client:
         if not settings.token:
             await discovery.write_size(client, noted.token, len(wanted.members))
         there = await discovery.registered(client, noted.token)
@@ -134,7 +134,7 @@ def why_not_itself(settings: Discovery, wanted: ClusterSpec) -> str:
     return f"etcd {wanted.version} does not support this discovery protocol"
 
 
-async def join_all(client: EtcdClient, wanted: ClusterSpec, token: str) -> None:
+async def join_all(client: CoreClient, wanted: ClusterSpec, token: str) -> None:
     joining = [
         discovery.join(client, token, id_of(each, token), value_of(each)) for each in wanted.members
     ]

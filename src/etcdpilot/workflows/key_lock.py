@@ -18,7 +18,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, supp
 from pathlib import Path
 
 from etcdpilot.applying.locking import LOOK_FIRST, STOPPED, HeldLock, held_by_another
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied, OutOfSpace, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.etcd.keep_alive import KeptLease
@@ -53,7 +53,7 @@ class KeyLock:
 
     before: Holder | None = None  # a key whose command has stopped is gone
 
-    def __init__(self, client: EtcdClient, lease: KeptLease, owner: str) -> None:
+    def __init__(self, client: CoreClient, lease: KeptLease, owner: str) -> None:
         self._client, self._lease, self._owner = client, lease, owner
 
     async def acquire(self, clock: Clock) -> None:
@@ -197,7 +197,7 @@ def refuse_several_clusters(observed: EtcdObservation) -> None:
         ).error
 
 
-async def key_there(client: EtcdClient) -> KeyValue | None:
+async def key_there(client: CoreClient) -> KeyValue | None:
     """A command that took the lock before the database was full still has it."""
     with suppress(ClusterFailed):
         return await client.kv.get(KEY, timeout=ANSWER_SECONDS)

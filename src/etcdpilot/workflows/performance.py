@@ -13,7 +13,7 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.etcd.watch import Watcher
 from etcdpilot.model.advice import Command
@@ -48,7 +48,7 @@ class Measurement:
 
 
 async def measure_performance(
-    client: EtcdClient, rate: int, seconds: float, *, may_disturb: bool = False
+    client: CoreClient, rate: int, seconds: float, *, may_disturb: bool = False
 ) -> Performance:
     """Refused for a busy cluster, and for one with an alarm. The keys are deleted in any case."""
     others = await load_of_others(client)
@@ -71,7 +71,7 @@ async def measure_performance(
         await asyncio.shield(clean(client, lease.id, found.prefix))
 
 
-async def load_of_others(client: EtcdClient) -> float | None:
+async def load_of_others(client: CoreClient) -> float | None:
     """Writes a second of all clients, counted in the log of one member. None if this user may not
     ask. Refused if etcd has raised an alarm."""
     with suppress(Denied):  # only root may list alarms; with NOSPACE, the first write fails anyway
@@ -92,7 +92,7 @@ async def load_of_others(client: EtcdClient) -> float | None:
 
 
 async def run(
-    client: EtcdClient,
+    client: CoreClient,
     lease: int,
     found: Measurement,
     rate: int,
@@ -127,7 +127,7 @@ async def run(
 
 
 async def send(
-    client: EtcdClient,
+    client: CoreClient,
     lease: int,
     found: Measurement,
     rate: int,
@@ -165,7 +165,7 @@ def wanted_by(passed: float, rate: int) -> int:
     return int(rate * (passed - RAMP_SECONDS / 2))
 
 
-async def write(client: EtcdClient, lease: int, found: Measurement, name: str) -> None:
+async def write(client: CoreClient, lease: int, found: Measurement, name: str) -> None:
     """The result of a single write is not awaited, so its error is recorded."""
     try:
         await write_and_read(client, lease, found, name)
@@ -173,7 +173,7 @@ async def write(client: EtcdClient, lease: int, found: Measurement, name: str) -
         found.failure = f"A request failed: {error}"
 
 
-async def write_and_read(client: EtcdClient, lease: int, found: Measurement, name: str) -> None:
+async def write_and_read(client: CoreClient, lease: int, found: Measurement, name: str) -> None:
     key = found.prefix + name
     found.sent[key.encode()] = time.perf_counter()
     found.puts.append(await timed(client.kv.put(key, VALUE, lease=lease)))
@@ -193,7 +193,7 @@ async def follow(events: Watcher[WatchEvent], found: Measurement) -> None:
             found.delays.append(time.perf_counter() - found.sent[event.kv.key])
 
 
-async def clean(client: EtcdClient, lease: int, prefix: str) -> None:
+async def clean(client: CoreClient, lease: int, prefix: str) -> None:
     """Delete the keys. If that fails, the lease ends soon and takes them with it."""
     with suppress(EtcdError):
         await client.kv.delete(prefix, prefix=True)

@@ -22,7 +22,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.features.confd.etcd_source import EtcdSource
 from etcdpilot.features.confd.log import ConfdLog
@@ -53,8 +53,8 @@ async def cluster(
 
 
 @pytest.fixture
-async def client(cluster: RawCluster) -> AsyncIterator[EtcdClient]:
-    async with EtcdClient(cluster.endpoints, tls_of(cluster), timeout=10) as opened:
+async def client(cluster: RawCluster) -> AsyncIterator[CoreClient]:
+    async with CoreClient(cluster.endpoints, tls_of(cluster), timeout=10) as opened:
         yield opened
         await opened.kv.delete(b"", prefix=True)
 
@@ -96,7 +96,7 @@ async def ran(command: list[str], folder: Path) -> tuple[int, str]:
 
 
 async def test_the_nginx_example_gives_the_real_programs_bytes(
-    cluster: RawCluster, client: EtcdClient, tmp_path: Path
+    cluster: RawCluster, client: CoreClient, tmp_path: Path
 ) -> None:
     folder = Folder(tmp_path)
     shutil.copy(_DATA / "nginx.tmpl", tmp_path / "templates")
@@ -148,7 +148,7 @@ async def test_without_etcd_it_ends_with_one(tmp_path: Path) -> None:
 
 
 async def test_confd_uses_the_next_node_if_the_first_does_not_answer(
-    cluster: RawCluster, client: EtcdClient, tmp_path: Path
+    cluster: RawCluster, client: CoreClient, tmp_path: Path
 ) -> None:
     dest = Folder(tmp_path).resource("t", '{{getv "/a"}}')
     await client.kv.put("/a", "1")
@@ -159,7 +159,7 @@ async def test_confd_uses_the_next_node_if_the_first_does_not_answer(
 
 
 async def test_watching_follows_and_ends_well_on_a_signal(
-    cluster: RawCluster, client: EtcdClient, tmp_path: Path
+    cluster: RawCluster, client: CoreClient, tmp_path: Path
 ) -> None:
     dest = Folder(tmp_path).resource("t", '{{getv "/a" "none"}}', keys='["/a"]')
     process = await asyncio.create_subprocess_exec(
@@ -178,7 +178,7 @@ async def test_watching_follows_and_ends_well_on_a_signal(
 
 
 async def test_a_kill_at_any_moment_loses_neither_a_change_nor_a_reload(
-    cluster: RawCluster, client: EtcdClient, tmp_path: Path
+    cluster: RawCluster, client: CoreClient, tmp_path: Path
 ) -> None:
     choose, reloaded = random.Random(5), tmp_path / "reloaded"
     folder = Folder(tmp_path)
@@ -203,7 +203,7 @@ async def test_a_kill_at_any_moment_loses_neither_a_change_nor_a_reload(
 
 
 async def test_changes_that_were_compacted_away_are_history_lost(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     source = EtcdSource(client)
     first = await source.state(["/k"])
@@ -216,7 +216,7 @@ async def test_changes_that_were_compacted_away_are_history_lost(
 
 
 async def test_a_state_is_of_one_revision_and_only_of_its_paths(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     for key in ("/a/1", "/a", "/ab", "/b/1", "/c"):
         await client.kv.put(key, "v")
@@ -226,7 +226,7 @@ async def test_a_state_is_of_one_revision_and_only_of_its_paths(
 
 
 async def test_confd_reads_all_keys_again_if_its_revision_was_compacted(
-    cluster: RawCluster, client: EtcdClient, tmp_path: Path
+    cluster: RawCluster, client: CoreClient, tmp_path: Path
 ) -> None:
     folder = Folder(tmp_path)
     dest = folder.resource("x", '{{range gets "/k/*"}}{{.Key}}={{.Value}} {{end}}', keys='["/k"]')
@@ -234,7 +234,7 @@ async def test_confd_reads_all_keys_again_if_its_revision_was_compacted(
     leader = await leader_of(client, cluster)
     held, *others = sorted(cluster.members.values(), key=lambda member: member.name == leader)
     # The client uses its first endpoint first. So the watch is at the member that is paused below.
-    async with EtcdClient(
+    async with CoreClient(
         [held.client_url, *(one.client_url for one in others)], tls_of(cluster)
     ) as own:
         watched = Confd(
@@ -246,7 +246,7 @@ async def test_confd_reads_all_keys_again_if_its_revision_was_compacted(
         task = asyncio.create_task(watched.on_change())
         await async_until(lambda: dest.exists() and dest.read_text() == "/k/gone=1 ")
         held.pause()
-        async with EtcdClient(
+        async with CoreClient(
             [one.client_url for one in others], tls_of(cluster), timeout=20
         ) as elsewhere:
             await elsewhere.kv.delete("/k/gone")
@@ -286,7 +286,7 @@ class Reader(threading.Thread):
 
 
 @asynccontextmanager
-async def writing(client: EtcdClient, choose: random.Random) -> AsyncIterator[None]:
+async def writing(client: CoreClient, choose: random.Random) -> AsyncIterator[None]:
     """Create, change and delete random keys until the block ends. Errors of etcd are ignored."""
 
     async def write() -> None:
@@ -318,7 +318,7 @@ Fault = Callable[[], Awaitable[None]]
 
 class Faults:
     def __init__(
-        self, cluster: RawCluster, client: EtcdClient, folder: Folder, choose: random.Random
+        self, cluster: RawCluster, client: CoreClient, folder: Folder, choose: random.Random
     ) -> None:
         self.cluster, self.client, self.folder, self.choose = cluster, client, folder, choose
 
@@ -406,14 +406,14 @@ def small_disk(tmp_path: Path) -> Iterator[Folder]:
 
 @pytest.mark.timeout(1800)
 async def test_after_any_faults_the_file_has_the_present_values(
-    cluster: RawCluster, client: EtcdClient, small_disk: Folder
+    cluster: RawCluster, client: CoreClient, small_disk: Folder
 ) -> None:
     choose = random.Random(int(os.environ.get("ETCDPILOT_SEED", "7")))
     failures = small_disk.root / "failures"
     reload = f"test ! -s {failures} || {{ truncate -s -1 {failures}; false; }}"
     dest = small_disk.resource("x", _WHOLE, keys='["/k"]', more=f'reload_cmd = "{reload}"')
     reader = Reader(dest)
-    async with EtcdClient(cluster.endpoints, tls_of(cluster), timeout=3) as own:
+    async with CoreClient(cluster.endpoints, tls_of(cluster), timeout=3) as own:
         watched = Confd(
             ConfdSettings(confdir=str(small_disk.root)),
             EtcdSource(own),
@@ -442,7 +442,7 @@ async def test_after_any_faults_the_file_has_the_present_values(
     assert not failures.exists() or failures.read_text() == ""
 
 
-async def _fresh(client: EtcdClient) -> str:
+async def _fresh(client: CoreClient) -> str:
     """The expected content of the file, made from the keys in etcd without the template engine.
     Waits until etcd answers."""
     while True:

@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.libs.key_value import KeyValue
 from tests.local.raw_etcd import RawCluster, usual_binaries
@@ -43,7 +43,7 @@ async def eventually(check: Callable[[], Awaitable[bool]], seconds: float = 30.0
     raise AssertionError(f"the condition was not true within {seconds} s; last error: {last}")
 
 
-async def leader_of(client: EtcdClient, cluster: RawCluster) -> str:
+async def leader_of(client: CoreClient, cluster: RawCluster) -> str:
     """The name of the leader. A member that was paused may report for a moment that it is still the
     leader, so the highest term counts."""
     leaders: dict[int, str] = {}
@@ -56,7 +56,7 @@ async def leader_of(client: EtcdClient, cluster: RawCluster) -> str:
     return leaders[max(leaders)]
 
 
-async def restart_member(cluster: RawCluster, client: EtcdClient, name: str) -> None:
+async def restart_member(cluster: RawCluster, client: CoreClient, name: str) -> None:
     """Start a killed member again, and wait until it answers a linearizable read itself."""
     member = cluster.members[name]
     member.start(cluster.initial_cluster)

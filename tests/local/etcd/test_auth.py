@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied, NotFound, Unsupported
 from etcdpilot.model.etcd.answers import Access, Permission, WatchEvent
 from tests.local.etcd.helping import eventually, restart_member, tls_of
@@ -16,13 +16,13 @@ from tests.local.raw_etcd import RawCluster
 
 
 @pytest.fixture(scope="module")
-async def root(cluster: RawCluster) -> AsyncIterator[EtcdClient]:
+async def root(cluster: RawCluster) -> AsyncIterator[CoreClient]:
     """Authentication is enabled. This client logs in as root with its certificate. The user
     `reader` has a certificate, and `writer` a password."""
     assert cluster.pki is not None
     cluster.pki.write("reader", common_name="reader")
     cluster.pki.write("nobody", common_name="nobody")
-    async with EtcdClient(cluster.endpoints, tls_of(cluster), timeout=10) as client:
+    async with CoreClient(cluster.endpoints, tls_of(cluster), timeout=10) as client:
         auth = client.auth
         await auth.add_user("root")
         await auth.grant_role("root", "root")
@@ -40,22 +40,22 @@ async def root(cluster: RawCluster) -> AsyncIterator[EtcdClient]:
         await auth.disable()
 
 
-async def _root_reads(client: EtcdClient) -> bool:
+async def _root_reads(client: CoreClient) -> bool:
     await client.auth.users()
     return True
 
 
 @pytest.fixture
-async def writer(cluster: RawCluster, root: EtcdClient) -> AsyncIterator[EtcdClient]:
+async def writer(cluster: RawCluster, root: CoreClient) -> AsyncIterator[CoreClient]:
     """Its certificate does not belong to any user, so only the token of its password counts."""
     tls = tls_of(cluster, "nobody")
-    async with EtcdClient(
+    async with CoreClient(
         cluster.endpoints, tls, user="writer", password="secret", timeout=10
     ) as client:
         yield client
 
 
-async def test_users_roles_and_permissions_can_be_read_and_taken_back(root: EtcdClient) -> None:
+async def test_users_roles_and_permissions_can_be_read_and_taken_back(root: CoreClient) -> None:
     assert set(await root.auth.users()) == {"root", "reader", "writer"}
     assert set(await root.auth.roles()) - {"root"} == {"see", "change"}
     assert await root.auth.roles_of("reader") == ("see",)
@@ -76,7 +76,7 @@ async def test_users_roles_and_permissions_can_be_read_and_taken_back(root: Etcd
 
 
 async def test_whether_auth_is_on_can_be_asked_from_3_5_on(
-    cluster: RawCluster, root: EtcdClient
+    cluster: RawCluster, root: CoreClient
 ) -> None:
     if cluster.members["a"].binaries.line < (3, 5):
         with pytest.raises(Unsupported):
@@ -86,10 +86,10 @@ async def test_whether_auth_is_on_can_be_asked_from_3_5_on(
 
 
 async def test_a_certificate_s_name_decides_what_is_allowed(
-    cluster: RawCluster, root: EtcdClient
+    cluster: RawCluster, root: CoreClient
 ) -> None:
     await root.kv.put("seen/a", "1")
-    async with EtcdClient(cluster.endpoints, tls_of(cluster, "reader"), timeout=10) as reader:
+    async with CoreClient(cluster.endpoints, tls_of(cluster, "reader"), timeout=10) as reader:
         assert await reader.kv.get("seen/a") is not None
         with pytest.raises(Denied, match="permission denied"):
             await reader.kv.put("seen/a", "2")
@@ -101,28 +101,28 @@ async def test_a_certificate_s_name_decides_what_is_allowed(
         with pytest.raises(Denied):
             async with reader.watch("unseen"):
                 pass
-    async with EtcdClient(cluster.endpoints, tls_of(cluster, "nobody"), timeout=10) as nobody:
+    async with CoreClient(cluster.endpoints, tls_of(cluster, "nobody"), timeout=10) as nobody:
         with pytest.raises(Denied):
             await nobody.kv.get("seen/a")
 
 
-async def test_a_password_becomes_a_token(root: EtcdClient, writer: EtcdClient) -> None:
+async def test_a_password_becomes_a_token(root: CoreClient, writer: CoreClient) -> None:
     await writer.kv.put("seen/w", "1")
     assert (await root.kv.get("seen/w")) is not None
     with pytest.raises(Denied):
         await writer.kv.put("elsewhere", "1")
 
 
-async def test_a_wrong_password_is_denied(cluster: RawCluster, root: EtcdClient) -> None:
+async def test_a_wrong_password_is_denied(cluster: RawCluster, root: CoreClient) -> None:
     tls = tls_of(cluster, "nobody")
-    async with EtcdClient(
+    async with CoreClient(
         cluster.endpoints, tls, user="writer", password="wrong", timeout=10
     ) as wrong:
         with pytest.raises(Denied, match="invalid user ID or password"):
             await wrong.kv.get("seen/a")
 
 
-async def _put(at: EtcdClient, text: str, lease: int) -> bool:
+async def _put(at: CoreClient, text: str, lease: int) -> bool:
     """For `eventually`: after its member restarts, a channel may need some time to connect
     again."""
     await at.kv.put("seen/t", text, lease=lease)
@@ -130,7 +130,7 @@ async def _put(at: EtcdClient, text: str, lease: int) -> bool:
 
 
 async def test_a_token_that_the_members_forgot_is_renewed(
-    cluster: RawCluster, root: EtcdClient, writer: EtcdClient
+    cluster: RawCluster, root: CoreClient, writer: CoreClient
 ) -> None:
     """Members keep tokens only in memory. Each of them is restarted in turn while a client uses its
     token."""
@@ -151,7 +151,7 @@ async def test_a_token_that_the_members_forgot_is_renewed(
 
 
 async def test_a_watch_with_a_password_outlives_the_loss_of_all_members(
-    cluster: RawCluster, root: EtcdClient, writer: EtcdClient
+    cluster: RawCluster, root: CoreClient, writer: CoreClient
 ) -> None:
     async with writer.watch("seen/", prefix=True) as events:
         for member in cluster.members.values():
@@ -170,7 +170,7 @@ async def test_a_watch_with_a_password_outlives_the_loss_of_all_members(
 
 
 async def test_a_token_from_before_a_change_of_auth_is_renewed(
-    root: EtcdClient, writer: EtcdClient
+    root: CoreClient, writer: CoreClient
 ) -> None:
     await writer.kv.put("seen/r", "1")
     await root.auth.add_role("newer")
@@ -180,7 +180,7 @@ async def test_a_token_from_before_a_change_of_auth_is_renewed(
 
 
 async def test_after_etcd_forgot_the_login_watches_and_snapshots_continue(
-    cluster: RawCluster, root: EtcdClient, writer: EtcdClient
+    cluster: RawCluster, root: CoreClient, writer: CoreClient
 ) -> None:
     await writer.kv.put("seen/s", "1")
     assert writer._calls._login is not None
@@ -191,7 +191,7 @@ async def test_after_etcd_forgot_the_login_watches_and_snapshots_continue(
     writer._calls._login._token = "gone.2"
     await writer.kv.put("seen/s", "3")
     tls = tls_of(cluster, "nobody")
-    async with EtcdClient(
+    async with CoreClient(
         cluster.endpoints, tls, user="writer", password="secret", timeout=10
     ) as other:
         other._calls._login._token = "gone.3"  # type: ignore[union-attr]
@@ -203,7 +203,7 @@ async def test_after_etcd_forgot_the_login_watches_and_snapshots_continue(
 
 
 async def test_status_and_hashes_go_on_working_for_root(
-    cluster: RawCluster, root: EtcdClient
+    cluster: RawCluster, root: CoreClient
 ) -> None:
     for url in cluster.endpoints:
         assert (await root.at(url).maintenance.status()).version
@@ -211,7 +211,7 @@ async def test_status_and_hashes_go_on_working_for_root(
 
 
 async def test_a_user_given_to_a_cluster_without_auth_does_no_harm(cluster: RawCluster) -> None:
-    async with EtcdClient(
+    async with CoreClient(
         cluster.endpoints, tls_of(cluster), user="writer", password="secret"
     ) as client:
         assert (await client.cluster.list()).members

@@ -16,40 +16,40 @@ import trustme
 
 import etcdpilot
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import TlsFailed, Unavailable
 from tests.local.etcd.helping import eventually, newest_release, restart_member, tls_of
 from tests.local.raw_etcd import Pki, RawCluster, expired_certificate, free_ports
 
 
 async def test_a_name_reaches_a_member_and_is_checked(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     port = cluster.members["a"].client_port
-    async with EtcdClient([f"https://localhost:{port}"], tls_of(cluster)) as named:
+    async with CoreClient([f"https://localhost:{port}"], tls_of(cluster)) as named:
         assert (await named.maintenance.status()).version
-    async with EtcdClient([f"localhost:{port}"], tls_of(cluster)) as bare:
+    async with CoreClient([f"localhost:{port}"], tls_of(cluster)) as bare:
         assert (await bare.maintenance.status()).version
 
 
 async def test_without_an_authority_those_of_the_machine_are_trusted(
-    cluster: RawCluster, client: EtcdClient, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    cluster: RawCluster, client: CoreClient, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     own = tls_of(cluster)
     assert own.ca is not None
     nobody = Tls(cert=own.cert, key=own.key)
-    async with EtcdClient(cluster.endpoints, nobody) as stranger:
+    async with CoreClient(cluster.endpoints, nobody) as stranger:
         with pytest.raises(TlsFailed):
             await stranger.maintenance.status()
     (tmp_path / "bundle.pem").write_bytes(own.ca)
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "bundle.pem"))
-    async with EtcdClient(cluster.endpoints, nobody) as at_home:
+    async with CoreClient(cluster.endpoints, nobody) as at_home:
         assert (await at_home.maintenance.status()).version
 
 
 @newest_release
 async def test_a_renewed_certificate_needs_no_new_client(
-    cluster: RawCluster, client: EtcdClient, tmp_path: Path
+    cluster: RawCluster, client: CoreClient, tmp_path: Path
 ) -> None:
     (tmp_path / "other").mkdir()
     old, good = Pki(tmp_path / "other").write("client", common_name="root"), tls_of(cluster)
@@ -57,7 +57,7 @@ async def test_a_renewed_certificate_needs_no_new_client(
     paths = [tmp_path / name for name in ("ca", "cert", "key")]
     for path, content in zip(paths, (good.ca, *old), strict=True):
         path.write_bytes(content)
-    async with EtcdClient(cluster.endpoints, Tls.from_files(*paths)) as long_lived:
+    async with CoreClient(cluster.endpoints, Tls.from_files(*paths)) as long_lived:
         with pytest.raises(TlsFailed):
             await long_lived.kv.get("a")
         paths[1].write_bytes(good.cert)
@@ -65,8 +65,8 @@ async def test_a_renewed_certificate_needs_no_new_client(
         await long_lived.kv.put("a", "1")
 
 
-async def test_an_unknown_name_is_ignored(cluster: RawCluster, client: EtcdClient) -> None:
-    async with EtcdClient(
+async def test_an_unknown_name_is_ignored(cluster: RawCluster, client: CoreClient) -> None:
+    async with CoreClient(
         ["https://nobody.invalid:2379", *cluster.endpoints], tls_of(cluster)
     ) as wide:
         await wide.kv.put("a", "1")
@@ -75,7 +75,7 @@ async def test_an_unknown_name_is_ignored(cluster: RawCluster, client: EtcdClien
 
 
 async def test_ipv6_loopback_works_with_tls(
-    cluster: RawCluster, client: EtcdClient, tmp_path: Path
+    cluster: RawCluster, client: CoreClient, tmp_path: Path
 ) -> None:
     if not _has_ipv6():
         pytest.skip("this machine has no IPv6 loopback")
@@ -85,7 +85,7 @@ async def test_ipv6_loopback_works_with_tls(
     )
     async with (
         proxy,
-        EtcdClient([f"https://[::1]:{proxy.sockets[0].getsockname()[1]}"], tls_of(cluster)) as six,
+        CoreClient([f"https://[::1]:{proxy.sockets[0].getsockname()[1]}"], tls_of(cluster)) as six,
     ):
         assert (await six.maintenance.status()).version
 
@@ -118,20 +118,20 @@ async def _pipe(
 
 
 async def test_a_proxy_in_the_environment_is_not_used(
-    cluster: RawCluster, client: EtcdClient, monkeypatch: pytest.MonkeyPatch
+    cluster: RawCluster, client: CoreClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("http_proxy", "https_proxy", "grpc_proxy", "HTTP_PROXY", "HTTPS_PROXY"):
         monkeypatch.setenv(name, "http://127.0.0.1:1")
-    async with EtcdClient(cluster.endpoints, tls_of(cluster)) as direct:
+    async with CoreClient(cluster.endpoints, tls_of(cluster)) as direct:
         await direct.kv.put("a", "1")
 
 
 async def test_an_untrusted_server_certificate_is_distinguished_from_a_stopped_member(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     tls = tls_of(cluster)
     stranger = Tls(ca=trustme.CA().cert_pem.bytes(), cert=tls.cert, key=tls.key)
-    async with EtcdClient(cluster.endpoints, stranger, timeout=2) as wrong:
+    async with CoreClient(cluster.endpoints, stranger, timeout=2) as wrong:
         with pytest.raises(TlsFailed) as caught:
             await wrong.at(cluster.endpoints[0]).maintenance.status()
         assert "give the CA of this cluster" in caught.value.remedy
@@ -140,22 +140,22 @@ async def test_an_untrusted_server_certificate_is_distinguished_from_a_stopped_m
 
 
 async def test_a_name_that_the_certificate_lacks_is_reported(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     tls = tls_of(cluster)
     misnamed = Tls(ca=tls.ca, cert=tls.cert, key=tls.key, server_name="etcd.example")
-    async with EtcdClient(cluster.endpoints[:1], misnamed, timeout=2) as wrong:
+    async with CoreClient(cluster.endpoints[:1], misnamed, timeout=2) as wrong:
         with pytest.raises(TlsFailed) as caught:
             await wrong.at(cluster.endpoints[0]).maintenance.status()
     assert "does not contain the name or address of this endpoint" in caught.value.remedy
     renamed = Tls(ca=tls.ca, cert=tls.cert, key=tls.key, server_name="localhost")
-    async with EtcdClient(cluster.endpoints[:1], renamed) as right:
+    async with CoreClient(cluster.endpoints[:1], renamed) as right:
         assert (await right.maintenance.status()).version
 
 
 @pytest.mark.parametrize("shown", ["none", "stranger", "expired"])
 async def test_a_refused_client_certificate_is_reported(
-    cluster: RawCluster, client: EtcdClient, shown: str
+    cluster: RawCluster, client: CoreClient, shown: str
 ) -> None:
     assert cluster.pki is not None
     ca = cluster.pki.authority
@@ -168,7 +168,7 @@ async def test_a_refused_client_certificate_is_reported(
         case _:
             cert, key = expired_certificate(cluster.pki, "expired")
             tls = Tls(ca=ca, cert=cert, key=key)
-    async with EtcdClient(cluster.endpoints, tls, timeout=2) as refused:
+    async with CoreClient(cluster.endpoints, tls, timeout=2) as refused:
         with pytest.raises(TlsFailed) as caught:
             await refused.at(cluster.endpoints[0]).maintenance.status(timeout=2)
         assert "refused the client certificate" in caught.value.remedy
@@ -177,16 +177,16 @@ async def test_a_refused_client_certificate_is_reported(
 
 
 async def test_plain_text_to_a_tls_port_and_tls_to_a_plain_port_fail(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     plain = cluster.endpoints[0].replace("https", "http")
-    async with EtcdClient([plain], timeout=1) as wrong:
+    async with CoreClient([plain], timeout=1) as wrong:
         with pytest.raises(Unavailable):
             await wrong.at(plain).maintenance.status()
     server = await asyncio.start_server(_talks_http, "127.0.0.1", free_ports(1)[0])
     async with server:
         url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        async with EtcdClient([url], tls_of(cluster), timeout=1) as wrong:
+        async with CoreClient([url], tls_of(cluster), timeout=1) as wrong:
             with pytest.raises(TlsFailed) as caught:
                 await wrong.at(url).maintenance.status()
     assert "does not speak TLS" in caught.value.remedy
@@ -200,12 +200,12 @@ async def _talks_http(reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 
 
 async def test_a_listener_that_never_answers_does_not_block_a_call(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     silent = await asyncio.start_server(_says_nothing, "127.0.0.1", free_ports(1)[0])
     async with silent:
         url = f"https://127.0.0.1:{silent.sockets[0].getsockname()[1]}"
-        async with EtcdClient([url, *cluster.endpoints], tls_of(cluster), timeout=8) as wide:
+        async with CoreClient([url, *cluster.endpoints], tls_of(cluster), timeout=8) as wide:
             await wide.kv.put("a", "1")
             with pytest.raises(Unavailable, match="no connection within"):
                 await wide.at(url).kv.put("a", "2", timeout=0.5)
@@ -221,7 +221,7 @@ async def _says_nothing(reader: asyncio.StreamReader, writer: asyncio.StreamWrit
 
 
 async def test_a_member_that_comes_back_answers_the_same_client_soon(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     member = cluster.members["c"]
     pinned = client.at(member.client_url)
@@ -238,7 +238,7 @@ async def test_a_member_that_comes_back_answers_the_same_client_soon(
 
 
 async def test_a_cancelled_call_leaves_the_client_usable(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     for url in cluster.endpoints:
         cluster.members["b"].pause()
@@ -260,13 +260,13 @@ async def test_grpc_has_reported_everything_when_a_client_is_closed(cluster: Raw
     program."""
     before = asyncio.all_tasks()
     for _ in range(50):
-        async with EtcdClient(cluster.endpoints, tls_of(cluster)) as client, client.watch("a"):
+        async with CoreClient(cluster.endpoints, tls_of(cluster)) as client, client.watch("a"):
             pass
         assert asyncio.all_tasks() == before
 
 
 async def test_a_closed_client_says_that_it_is_closed(cluster: RawCluster) -> None:
-    closing = EtcdClient(cluster.endpoints, tls_of(cluster))
+    closing = CoreClient(cluster.endpoints, tls_of(cluster))
     events = closing.watch("a")
     async with events:
         await closing.close()
@@ -374,7 +374,7 @@ async def test_a_program_that_uses_the_client_prints_nothing_when_it_ends(
 
 
 def test_a_client_belongs_to_the_loop_that_used_it(cluster: RawCluster) -> None:
-    client = EtcdClient(cluster.endpoints, tls_of(cluster))
+    client = CoreClient(cluster.endpoints, tls_of(cluster))
 
     async def ask() -> None:
         await client.maintenance.status()
@@ -395,6 +395,6 @@ async def plain(tmp_path: Path, cluster: RawCluster) -> AsyncIterator[RawCluster
 
 
 async def test_a_cluster_without_tls_is_reached_too(plain: RawCluster) -> None:
-    async with EtcdClient(plain.endpoints) as client:
+    async with CoreClient(plain.endpoints) as client:
         await client.kv.put("a", "1")
         assert (await client.kv.range("a")).count == 1

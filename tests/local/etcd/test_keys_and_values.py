@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, Rejected
 from etcdpilot.etcd.txn import Aspect, Delete, Get, If, Put, SortBy, Txn
 from etcdpilot.libs.key_value import KeyValue
@@ -16,7 +16,7 @@ from tests.local.raw_etcd import RawCluster
 pytestmark = pytest.mark.quick
 
 
-async def test_what_is_put_can_be_read_and_deleted(client: EtcdClient) -> None:
+async def test_what_is_put_can_be_read_and_deleted(client: CoreClient) -> None:
     first = await client.kv.put("a", "1")
     second = await client.kv.put("a", "2", previous=True)
     found = await client.kv.get("a")
@@ -36,7 +36,7 @@ async def test_what_is_put_can_be_read_and_deleted(client: EtcdClient) -> None:
 
 
 async def test_a_range_is_limited_sorted_counted_and_read_without_values(
-    client: EtcdClient,
+    client: CoreClient,
 ) -> None:
     for key, value in (("r/1", "c"), ("r/2", "a"), ("r/3", "b"), ("s", "x")):
         await client.kv.put(key, value)
@@ -62,7 +62,7 @@ async def test_a_range_is_limited_sorted_counted_and_read_without_values(
     assert (await client.kv.range("", prefix=True, count_only=True, serializable=True)).count >= 4
 
 
-async def test_a_transaction_takes_one_branch_at_one_revision(client: EtcdClient) -> None:
+async def test_a_transaction_takes_one_branch_at_one_revision(client: CoreClient) -> None:
     absent = If("lock", Aspect.VERSION, "=", 0)
     won = await client.kv.txn(
         [absent], then=[Put("lock", "me"), Put("owner", "me")], otherwise=[Get("owner")]
@@ -80,7 +80,7 @@ async def test_a_transaction_takes_one_branch_at_one_revision(client: EtcdClient
     assert isinstance(deleted, DeleteResult) and deleted.deleted == 1
 
 
-async def test_a_transaction_compares_every_aspect_and_nests(client: EtcdClient) -> None:
+async def test_a_transaction_compares_every_aspect_and_nests(client: CoreClient) -> None:
     put = await client.kv.put("t", "5")
     revision = put.header.revision
     conditions = [
@@ -100,7 +100,7 @@ async def test_a_transaction_compares_every_aspect_and_nests(client: EtcdClient)
     assert not (await client.kv.txn([If("t", Aspect.VALUE, "=", "6")])).succeeded
 
 
-async def test_an_answer_may_be_larger_than_grpc_allows_by_default(client: EtcdClient) -> None:
+async def test_an_answer_may_be_larger_than_grpc_allows_by_default(client: CoreClient) -> None:
     value = b"x" * 1_000_000
     for number in range(9):
         await client.kv.put(f"big/{number}", value)
@@ -108,7 +108,7 @@ async def test_an_answer_may_be_larger_than_grpc_allows_by_default(client: EtcdC
     assert sum(len(kv.value) for kv in answer.kvs) == 9_000_000
 
 
-async def test_a_scan_is_one_state_of_the_store_however_long_it_takes(client: EtcdClient) -> None:
+async def test_a_scan_is_one_state_of_the_store_however_long_it_takes(client: CoreClient) -> None:
     for start in range(0, 1500, 100):
         await client.kv.txn(
             then=[Put(f"scan/{number:05}", "old") for number in range(start, start + 100)]
@@ -125,7 +125,7 @@ async def test_a_scan_is_one_state_of_the_store_however_long_it_takes(client: Et
 
 
 async def test_a_scan_of_large_values_holds_only_a_few_megabytes(
-    client: EtcdClient, monkeypatch: pytest.MonkeyPatch
+    client: CoreClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     value = b"y" * 500_000
     for number in range(150):
@@ -143,7 +143,7 @@ async def test_a_scan_of_large_values_holds_only_a_few_megabytes(
     assert max(pages[1:]) <= 4 * 1024 * 1024
 
 
-async def test_a_compacted_revision_is_an_error_of_its_own(client: EtcdClient) -> None:
+async def test_a_compacted_revision_is_an_error_of_its_own(client: CoreClient) -> None:
     old = (await client.kv.put("c", "1")).header.revision
     new = (await client.kv.put("c", "2")).header.revision
     await client.kv.compact(new, physical=True)
@@ -154,7 +154,7 @@ async def test_a_compacted_revision_is_an_error_of_its_own(client: EtcdClient) -
         await client.kv.compact(old)
 
 
-async def test_etcd_refuses_in_its_own_words(client: EtcdClient) -> None:
+async def test_etcd_refuses_in_its_own_words(client: CoreClient) -> None:
     with pytest.raises(Rejected, match="key is not provided") as caught:
         await client.kv.put("", "x")
     assert (caught.value.code, caught.value.exit_code) == ("INVALID_ARGUMENT", 6)
@@ -164,14 +164,14 @@ async def test_etcd_refuses_in_its_own_words(client: EtcdClient) -> None:
         await client.kv.put("a", b"x" * 20_000_000)
 
 
-async def test_many_calls_at_once_share_the_client(client: EtcdClient) -> None:
+async def test_many_calls_at_once_share_the_client(client: CoreClient) -> None:
     await asyncio.gather(*(client.kv.put(f"many/{number}", str(number)) for number in range(300)))
     found = await asyncio.gather(*(client.kv.get(f"many/{number}") for number in range(300)))
     assert [kv.value for kv in found if kv] == [str(number).encode() for number in range(300)]
 
 
 async def test_each_member_answers_a_linearizable_read_itself(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     put = await client.kv.put("here", "yes")
     answers = await asyncio.gather(*(client.at(url).kv.range("here") for url in cluster.endpoints))

@@ -7,13 +7,13 @@ import asyncio
 import pytest
 
 from etcdpilot.etcd import keep_alive
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound
 from tests.local.etcd.helping import eventually, restart_member, tls_of
 from tests.local.raw_etcd import RawCluster
 
 
-async def test_a_lease_is_granted_listed_and_revoked_with_its_keys(client: EtcdClient) -> None:
+async def test_a_lease_is_granted_listed_and_revoked_with_its_keys(client: CoreClient) -> None:
     lease = await client.leases.grant(60)
     await client.kv.put("leased", "1", lease=lease.id)
 
@@ -27,7 +27,7 @@ async def test_a_lease_is_granted_listed_and_revoked_with_its_keys(client: EtcdC
         await client.leases.revoke(lease.id)
 
 
-async def test_a_kept_lease_outlives_its_time_and_ends_with_its_block(client: EtcdClient) -> None:
+async def test_a_kept_lease_outlives_its_time_and_ends_with_its_block(client: CoreClient) -> None:
     async with client.leases.keep(2) as lease:
         await client.kv.put("kept", "1", lease=lease.id)
         started = asyncio.get_running_loop().time()
@@ -41,10 +41,10 @@ async def test_a_kept_lease_outlives_its_time_and_ends_with_its_block(client: Et
 
 
 async def test_a_kept_lease_survives_the_loss_of_each_member(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     async with (
-        EtcdClient(cluster.endpoints, tls_of(cluster)) as holder,
+        CoreClient(cluster.endpoints, tls_of(cluster)) as holder,
         holder.leases.keep(5) as lease,
     ):
         await holder.kv.put("held", "1", lease=lease.id)
@@ -55,14 +55,14 @@ async def test_a_kept_lease_survives_the_loss_of_each_member(
             assert not lease.lost.is_set() and await client.kv.get("held") is not None
 
 
-async def test_a_lease_that_somebody_revoked_is_reported_as_lost(client: EtcdClient) -> None:
+async def test_a_lease_that_somebody_revoked_is_reported_as_lost(client: CoreClient) -> None:
     async with client.leases.keep(3) as lease:
         await client.leases.revoke(lease.id)
         await asyncio.wait_for(lease.lost.wait(), 10)
 
 
 async def test_a_lease_that_ended_while_this_machine_slept_is_reported_as_lost(
-    client: EtcdClient, monkeypatch: pytest.MonkeyPatch
+    client: CoreClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     awake = keep_alive.now
     async with client.leases.keep(60) as lease:
@@ -72,11 +72,11 @@ async def test_a_lease_that_ended_while_this_machine_slept_is_reported_as_lost(
 
 
 async def test_a_holder_without_a_connection_loses_its_lock_before_the_lease_expires(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     """All members are paused, so that none can renew the lease."""
     async with (
-        EtcdClient(cluster.endpoints, tls_of(cluster), timeout=2) as holder,
+        CoreClient(cluster.endpoints, tls_of(cluster), timeout=2) as holder,
         holder.leases.keep(2) as lease,
     ):
         await holder.kv.put("cut off", "1", lease=lease.id)
@@ -91,6 +91,6 @@ async def test_a_holder_without_a_connection_loses_its_lock_before_the_lease_exp
     await eventually(lambda: _answers(client))
 
 
-async def _answers(client: EtcdClient) -> bool:
+async def _answers(client: CoreClient) -> bool:
     await client.kv.put("tick", "1", timeout=2)
     return True

@@ -10,7 +10,7 @@ from functools import partial
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError, Unavailable, UnknownOutcome
 from etcdpilot.etcd.txn import Put
 from etcdpilot.etcd.watch import Watcher
@@ -24,7 +24,7 @@ EVENTS = 4000
 class Writer:
     """Writes one new key after the other. A write with an unknown outcome is not repeated."""
 
-    def __init__(self, client: EtcdClient, prefix: str) -> None:
+    def __init__(self, client: CoreClient, prefix: str) -> None:
         self.client, self.prefix = client, prefix
         self.acknowledged: set[bytes] = set()
         self.unknown: set[bytes] = set()
@@ -61,12 +61,12 @@ async def collect(events: Watcher[WatchEvent], into: list[WatchEvent]) -> None:
 
 @pytest.mark.timeout(240)
 async def test_no_event_is_lost_or_repeated_while_each_member_is_killed_and_restarted(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     seen: list[WatchEvent] = []
     writer = Writer(client, "live/")
     async with (
-        EtcdClient(cluster.endpoints, tls_of(cluster), timeout=10) as other,
+        CoreClient(cluster.endpoints, tls_of(cluster), timeout=10) as other,
         other.watch("live/", prefix=True) as events,
     ):
         reading, writing = (
@@ -100,7 +100,7 @@ async def test_no_event_is_lost_or_repeated_while_each_member_is_killed_and_rest
 
 @pytest.mark.timeout(240)
 async def test_a_watch_that_is_catching_up_loses_nothing_when_its_member_dies(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     first = 0
     for start in range(0, EVENTS, 100):
@@ -108,7 +108,7 @@ async def test_a_watch_that_is_catching_up_loses_nothing_when_its_member_dies(
         answer = await client.kv.txn(then=for_this)
         first = first or answer.header.revision
     for name, member in cluster.members.items():
-        async with EtcdClient(cluster.endpoints, tls_of(cluster), timeout=10) as other:
+        async with CoreClient(cluster.endpoints, tls_of(cluster), timeout=10) as other:
             while other._calls.current.endpoint.port != member.client_port:
                 other._calls.move_on_from(other._calls.current)
             got: list[WatchEvent] = []
@@ -131,7 +131,7 @@ async def test_a_watch_that_is_catching_up_loses_nothing_when_its_member_dies(
 
 @pytest.mark.timeout(240)
 async def test_a_fragmented_revision_that_is_cut_in_the_middle_comes_exactly_once(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     """With the previous values, each revision has 2.5 MB, which etcd sends in two fragments. The
     member is killed meanwhile."""
@@ -144,7 +144,7 @@ async def test_a_fragmented_revision_that_is_cut_in_the_middle_comes_exactly_onc
     for name, member in cluster.members.items():
         got: list[bytes] = []
         async with (
-            EtcdClient(
+            CoreClient(
                 [member.client_url, *cluster.endpoints], tls_of(cluster), timeout=10
             ) as other,
             other.watch("cut/", prefix=True, start_revision=first, previous=True) as events,
@@ -162,10 +162,10 @@ async def test_a_fragmented_revision_that_is_cut_in_the_middle_comes_exactly_onc
 
 
 async def test_calls_use_another_member_after_one_was_killed(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     for name, member in cluster.members.items():
-        async with EtcdClient(
+        async with CoreClient(
             [member.client_url, *cluster.endpoints], tls_of(cluster), timeout=10
         ) as other:
             await other.kv.put("gone", name)
@@ -187,7 +187,7 @@ async def test_calls_use_another_member_after_one_was_killed(
             with pytest.raises(Unavailable, match="Connection refused"):
                 async for _ in pinned.maintenance.snapshot():
                     pass
-            async with EtcdClient(
+            async with CoreClient(
                 [member.client_url, *cluster.endpoints], tls_of(cluster)
             ) as fresh:
                 assert [chunk async for chunk in fresh.maintenance.snapshot()]
@@ -195,14 +195,14 @@ async def test_calls_use_another_member_after_one_was_killed(
 
 
 async def test_calls_use_another_member_while_one_is_suspended(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     """After SIGSTOP, the connection stays open, but nothing answers. A read must use another member
     before its time limit ends."""
     leader = await leader_of(client, cluster)
     asleep = next(member for name, member in cluster.members.items() if name != leader)
     others = [url for url in cluster.endpoints if url != asleep.client_url]
-    async with EtcdClient([asleep.client_url, *others], tls_of(cluster), timeout=6) as standing:
+    async with CoreClient([asleep.client_url, *others], tls_of(cluster), timeout=6) as standing:
         await standing.kv.put("still", "1")
         asleep.pause()
         try:
@@ -213,7 +213,7 @@ async def test_calls_use_another_member_while_one_is_suspended(
                 await standing.at(asleep.client_url).maintenance.status(timeout=0.3)
         finally:
             asleep.go_on()
-    async with EtcdClient([asleep.client_url, *others], tls_of(cluster), timeout=8) as fresh:
+    async with CoreClient([asleep.client_url, *others], tls_of(cluster), timeout=8) as fresh:
         asleep.pause()
         try:
             # The handshake cannot finish, so nothing was sent, and the write may go to the next
@@ -224,11 +224,11 @@ async def test_calls_use_another_member_while_one_is_suspended(
 
 
 async def test_a_suspended_member_delays_only_the_write_that_it_had_received(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     leader = await leader_of(client, cluster)
     asleep = next(member for name, member in cluster.members.items() if name != leader)
-    async with EtcdClient([asleep.client_url, *cluster.endpoints], tls_of(cluster)) as writer:
+    async with CoreClient([asleep.client_url, *cluster.endpoints], tls_of(cluster)) as writer:
         await writer.kv.put("flight", "0")
         asleep.pause()
         try:
@@ -241,13 +241,13 @@ async def test_a_suspended_member_delays_only_the_write_that_it_had_received(
 
 
 async def test_a_write_whose_answer_was_cut_off_is_not_done_again(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     """The request reaches etcd, but the connection breaks before the answer. The write must be done
     once, and be reported as unknown."""
     async with AnswersCutOff(cluster.members["a"].client_port) as proxy:
         others = [url for url in cluster.endpoints if url != cluster.members["a"].client_url]
-        async with EtcdClient([proxy.url, *others], tls_of(cluster)) as writer:
+        async with CoreClient([proxy.url, *others], tls_of(cluster)) as writer:
             unknown = 0
             for number in range(1, 9):
                 while str(writer._calls.current.endpoint) != proxy.url:
@@ -271,11 +271,11 @@ async def test_a_write_whose_answer_was_cut_off_is_not_done_again(
 
 
 async def test_a_lease_is_granted_although_the_answers_of_the_connected_member_are_cut_off(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     async with AnswersCutOff(cluster.members["a"].client_port) as proxy:
         others = [url for url in cluster.endpoints if url != cluster.members["a"].client_url]
-        async with EtcdClient([proxy.url, *others], tls_of(cluster)) as worker:
+        async with CoreClient([proxy.url, *others], tls_of(cluster)) as worker:
             for _ in range(4):
                 while str(worker._calls.current.endpoint) != proxy.url:
                     worker._calls.move_on_from(worker._calls.current)
@@ -286,13 +286,13 @@ async def test_a_lease_is_granted_although_the_answers_of_the_connected_member_a
                 await eventually(lambda: _reaches(worker, proxy.url))
 
 
-async def _has_version(client: EtcdClient, key: str, version: int) -> bool:
+async def _has_version(client: CoreClient, key: str, version: int) -> bool:
     found = await client.kv.get(key)
     assert found is None or found.version <= version
     return found is not None and found.version == version
 
 
-async def _reaches(client: EtcdClient, url: str) -> bool:
+async def _reaches(client: CoreClient, url: str) -> bool:
     return bool((await client.at(url).maintenance.status(timeout=1)).version)
 
 
@@ -357,7 +357,7 @@ class AnswersCutOff:
 
 
 async def test_a_write_that_may_have_been_done_is_not_done_again(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     """A follower receives the write while the leader is paused. The outcome is unknown, and the
     write is not repeated."""
@@ -368,7 +368,7 @@ async def test_a_write_that_may_have_been_done_is_not_done_again(
         assert before is not None
         leader = await leader_of(client, cluster)
         follower = next(member for name, member in cluster.members.items() if name != leader)
-        async with EtcdClient([follower.client_url, *cluster.endpoints], tls_of(cluster)) as writer:
+        async with CoreClient([follower.client_url, *cluster.endpoints], tls_of(cluster)) as writer:
             await writer.kv.get("once")
             cluster.members[leader].pause()
             try:
@@ -390,7 +390,7 @@ async def test_a_write_that_may_have_been_done_is_not_done_again(
 
 
 async def test_without_quorum_calls_fail_in_time_and_local_reads_answer(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     await eventually(lambda: _answers(client))
     cluster.members["b"].kill()
@@ -417,7 +417,7 @@ async def test_without_quorum_calls_fail_in_time_and_local_reads_answer(
     await eventually(lambda: _answers(client))
 
 
-async def _answers(client: EtcdClient) -> bool:
+async def _answers(client: CoreClient) -> bool:
     await client.kv.put("ready", "yes")
     return True
 
@@ -425,12 +425,12 @@ async def _answers(client: EtcdClient) -> bool:
 @newest_release
 @pytest.mark.timeout(120)
 async def test_a_watch_continues_within_15_seconds_after_its_member_was_suspended(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     """The connection stays open. The client only notices that the member no longer sends
     anything."""
     async with (
-        EtcdClient(cluster.endpoints, tls_of(cluster), timeout=10) as other,
+        CoreClient(cluster.endpoints, tls_of(cluster), timeout=10) as other,
         other.watch("still/", prefix=True) as events,
     ):
         frozen = next(

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import OutOfSpace, Rejected, Unsupported
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from tests.local.etcd.helping import eventually, leader_of
 from tests.local.raw_etcd import RawCluster
 
 
-async def test_status_is_that_of_the_member_asked(cluster: RawCluster, client: EtcdClient) -> None:
+async def test_status_is_that_of_the_member_asked(cluster: RawCluster, client: CoreClient) -> None:
     statuses = [await client.at(url).maintenance.status() for url in cluster.endpoints]
     listed = await client.cluster.list()
 
@@ -34,7 +34,7 @@ async def test_status_is_that_of_the_member_asked(cluster: RawCluster, client: E
 
 
 async def test_a_storage_version_and_a_quota_are_told_from_3_6_on_alone(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     member = client.at(cluster.endpoints[0]).maintenance
     if cluster.members["a"].binaries.line < (3, 6):
@@ -54,7 +54,7 @@ async def test_a_storage_version_and_a_quota_are_told_from_3_6_on_alone(
 
 
 async def test_hashes_of_keys_agree_at_one_revision(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     revision = (await client.kv.put("h", "1")).header.revision
     await client.kv.put("h", "2")
@@ -65,7 +65,7 @@ async def test_hashes_of_keys_agree_at_one_revision(
     assert await client.at(cluster.endpoints[0]).maintenance.hash() > 0
 
 
-async def test_defragmentation_gives_space_back(cluster: RawCluster, client: EtcdClient) -> None:
+async def test_defragmentation_gives_space_back(cluster: RawCluster, client: CoreClient) -> None:
     for _ in range(40):
         await client.kv.put("filler", bytes(100_000))
     await client.kv.compact((await client.kv.delete("filler")).header.revision, physical=True)
@@ -83,7 +83,7 @@ async def test_defragmentation_gives_space_back(cluster: RawCluster, client: Etc
 
 
 async def test_an_alarm_is_raised_listed_and_disarmed(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     member = (await client.cluster.list()).members[0].id
     assert await client.maintenance.alarms() == ()
@@ -108,7 +108,7 @@ async def test_an_alarm_is_raised_listed_and_disarmed(
 
 
 async def test_the_leadership_moves_to_the_named_member(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     leader = await leader_of(client, cluster)
     target = next(name for name in cluster.members if name != leader)
@@ -124,7 +124,7 @@ async def test_the_leadership_moves_to_the_named_member(
 
 
 async def test_a_snapshot_arrives_whole_verified_and_in_small_pieces(
-    cluster: RawCluster, client: EtcdClient, tmp_path: Path
+    cluster: RawCluster, client: CoreClient, tmp_path: Path
 ) -> None:
     await client.kv.put("snap", "1")
     file = tmp_path / "snapshot.db"
@@ -168,7 +168,7 @@ asyncio.run(main())
     sys.platform != "linux", reason="other systems count the peak memory in other units"
 )
 async def test_the_memory_of_a_snapshot_does_not_grow_with_the_database(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     for number in range(140):
         await client.kv.put(f"snap/{number}", bytes([number]) * 1_000_000)
@@ -196,7 +196,7 @@ def _assert_etcd_reads_it(cluster: RawCluster, file: Path, folder: Path) -> None
 
 
 async def test_a_downgrade_is_validated_from_etcd_3_5_on(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     line = cluster.members["a"].binaries.line
     if line < (3, 5):

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, NotYet, Rejected, Unavailable
 from etcdpilot.model.etcd.answers import MemberAdded
 from tests.local.etcd.helping import eventually
@@ -14,7 +14,7 @@ from tests.local.raw_etcd import RawCluster
 
 
 async def test_a_fourth_member_is_added_as_a_learner_promoted_and_removed(
-    cluster: RawCluster, client: EtcdClient
+    cluster: RawCluster, client: CoreClient
 ) -> None:
     fourth = cluster.new_member("d")
     try:
@@ -50,7 +50,7 @@ async def test_a_fourth_member_is_added_as_a_learner_promoted_and_removed(
     await eventually(lambda: _reads(client, cluster.endpoints[0]))
 
 
-async def _added(client: EtcdClient, peer_url: str) -> MemberAdded:
+async def _added(client: CoreClient, peer_url: str) -> MemberAdded:
     """Add a learner. Tries again while etcd refuses, because its members must have been connected
     for five seconds before it changes them."""
     added: list[MemberAdded] = []
@@ -66,7 +66,7 @@ async def _added(client: EtcdClient, peer_url: str) -> MemberAdded:
     return added[0]
 
 
-async def _check_requests_to_learner(client: EtcdClient, url: str) -> None:
+async def _check_requests_to_learner(client: CoreClient, url: str) -> None:
     learner = client.at(url)
 
     async def learns() -> bool:
@@ -77,30 +77,30 @@ async def _check_requests_to_learner(client: EtcdClient, url: str) -> None:
     with pytest.raises(Unavailable, match="not supported for learner"):
         await learner.kv.get("a")
     # With other endpoints, the call succeeds.
-    async with EtcdClient(
+    async with CoreClient(
         [url, *(str(endpoint) for endpoint in client.endpoints)], client._connections._tls
     ) as wide:
         await wide.kv.put("a", "1")
 
 
-async def _voters(client: EtcdClient, number: int) -> bool:
+async def _voters(client: CoreClient, number: int) -> bool:
     """Whether the cluster has `number` voters. Ask again if not: etcd 3.4 answers with the members
     that the asked member knows so far."""
     return sum(not member.is_learner for member in (await client.cluster.list()).members) == number
 
 
-async def _promoted(client: EtcdClient, member_id: int) -> bool:
+async def _promoted(client: CoreClient, member_id: int) -> bool:
     return not any(
         m.is_learner for m in (await client.cluster.promote(member_id)).members if m.id == member_id
     )
 
 
-async def _reads(client: EtcdClient, url: str) -> bool:
+async def _reads(client: CoreClient, url: str) -> bool:
     await client.at(url).kv.get("four", timeout=1)
     return True
 
 
-async def test_every_member_lists_the_same_members(cluster: RawCluster, client: EtcdClient) -> None:
+async def test_every_member_lists_the_same_members(cluster: RawCluster, client: CoreClient) -> None:
     lists = await asyncio.gather(
         *(
             client.at(url).cluster.list(linearizable=linear)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab import forking
 
@@ -61,7 +61,7 @@ def environment() -> dict[str, str]:
 
 
 def call_with_client(
-    cluster: LocalCluster, do: Callable[[EtcdClient], Awaitable[Result]]
+    cluster: LocalCluster, do: Callable[[CoreClient], Awaitable[Result]]
 ) -> Result:
     """Call `do` with a new client in a new event loop, and return the result."""
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.features.keys.changing import Imported, KeyImport
 from etcdpilot.features.keys.export_lines import (
     End,
@@ -55,7 +55,7 @@ def imported(cluster: LocalCluster, given: list[Pair], **how: Any) -> Imported:
 
 
 def stored(cluster: LocalCluster, prefix: bytes = b"/e/") -> list[tuple[bytes, bytes]]:
-    async def read(client: EtcdClient) -> list[tuple[bytes, bytes]]:
+    async def read(client: CoreClient) -> list[tuple[bytes, bytes]]:
         return [(kv.key, kv.value) async for kv in client.kv.scan(prefix)]
 
     return call_with_client(cluster, read)
@@ -131,7 +131,7 @@ def test_an_import_that_was_killed_is_finished_by_resume(
     delete_all_keys(cluster)
     process = subprocess.Popen(command(cluster, "kv", "import", str(file)), env=environment())
 
-    async def a_few(client: EtcdClient) -> int:
+    async def a_few(client: CoreClient) -> int:
         count = 0
         while count < 500 and process.poll() is None:
             count = (await client.kv.range("/e/", prefix=True, count_only=True)).count
@@ -228,7 +228,7 @@ def test_of_a_key_that_comes_twice_the_later_line_wins(etcd_cluster: LocalCluste
 def test_leases_are_named_and_granted_anew_only_when_asked(
     etcd_cluster: LocalCluster, tmp_path: Path
 ) -> None:
-    async def leased(client: EtcdClient) -> int:
+    async def leased(client: CoreClient) -> int:
         lease = await client.leases.grant(600)
         for name in ("a", "b"):
             await client.kv.put(f"/e/{name}", "1", lease=lease.id)
@@ -260,7 +260,7 @@ def test_leases_are_named_and_granted_anew_only_when_asked(
 def test_an_import_grants_a_lease_again_that_ended_before_its_last_key(
     etcd_cluster: LocalCluster,
 ) -> None:
-    async def import_slowly(client: EtcdClient) -> int:
+    async def import_slowly(client: CoreClient) -> int:
         async def slow_lines() -> AsyncIterator[Line]:
             yield Head(b"/e/", 1, 1)
             yield LeaseLine(77, 600)

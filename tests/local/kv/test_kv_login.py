@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.local.kv.helping import call_with_client, command, environment
@@ -25,7 +25,7 @@ def guarded(etcd_cluster: LocalCluster) -> Iterator[LocalCluster]:
     call_with_client(etcd_cluster, unguard)
 
 
-async def guard(client: EtcdClient) -> None:
+async def guard(client: CoreClient) -> None:
     auth = client.auth
     await auth.add_user("root")
     await auth.grant_role("root", "root")
@@ -36,7 +36,7 @@ async def guard(client: EtcdClient) -> None:
     await auth.enable()
 
 
-async def unguard(client: EtcdClient) -> None:
+async def unguard(client: CoreClient) -> None:
     auth = client.auth
     await auth.disable()
     for user in ("writer", "root"):

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.local.kv.helping import call_with_client, ctl, delete_all_keys, kv, run
 
@@ -188,7 +188,7 @@ def put_objects(cluster: LocalCluster, kind: str) -> list[dict[str, Any]]:
         each for each in map(json.loads, OBJECTS.read_text().splitlines()) if each["kind"] == kind
     ]
 
-    async def write(client: EtcdClient) -> None:
+    async def write(client: CoreClient) -> None:
         for number, each in enumerate(objects):
             await client.kv.put(
                 f"/registry/{kind.lower()}s/ns/n{number}", base64.b64decode(each["stored"])

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Unavailable, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, If, Put
 from etcdpilot.testing.local_cluster import LocalCluster
@@ -15,7 +15,7 @@ from tests.local.kv.helping import Running, call_with_client, run
 pytestmark = pytest.mark.local
 
 
-async def write_once(client: EtcdClient, key: str) -> None:
+async def write_once(client: CoreClient, key: str) -> None:
     """Write a key exactly once. After an unknown outcome, it is written again only if it does not
     exist."""
     for _ in range(20):
@@ -39,7 +39,7 @@ def test_a_watch_misses_no_event_while_each_member_is_killed_in_turn(
         seen.until(lambda watch: len(watch.lines) == 1)
         for turn, member in enumerate(etcd_cluster.members):
 
-            async def some(client: EtcdClient, turn: int = turn) -> None:
+            async def some(client: CoreClient, turn: int = turn) -> None:
                 for number in range(50):
                     await write_once(client, f"/w/{turn}-{number}")
 

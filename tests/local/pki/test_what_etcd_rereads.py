@@ -18,7 +18,7 @@ import pytest
 import pytest_asyncio
 
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
@@ -179,7 +179,7 @@ async def test_etcd_reads_new_certificates_at_once_and_new_authorities_at_its_st
     member = running.cluster.members["a"]
     operator = files.pair("operator", files.old)
     pair = operator.certificate.read_bytes(), operator.key.read_bytes()
-    async with EtcdClient([member.client_url], Tls(files.both, *pair)) as client:
+    async with CoreClient([member.client_url], Tls(files.both, *pair)) as client:
         await client.cluster.add_learner((peer.url,))
     async with await peer.listen(files.old):
         await peer.is_shown(files.fingerprint("server"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.features.confd.source import HistoryLost, KeyUpdate, State, covers, outermost
 from etcdpilot.libs.key_value import KeyValue
@@ -16,7 +16,7 @@ _AT_ONCE = 32
 
 
 class EtcdSource:
-    def __init__(self, client: EtcdClient) -> None:
+    def __init__(self, client: CoreClient) -> None:
         self._client = client
 
     async def state(self, paths: Sequence[str]) -> State:

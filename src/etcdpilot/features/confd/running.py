@@ -12,7 +12,7 @@ from datetime import datetime
 from pathlib import Path
 
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.features.confd.etcd_source import EtcdSource
 from etcdpilot.features.confd.log import ConfdLog
 from etcdpilot.features.confd.loops import Confd, one_line
@@ -128,7 +128,7 @@ def nodes_of(settings: ConfdSettings, world: TemplateEnvironment) -> tuple[str, 
     return settings.nodes or (DEFAULT_NODE,)
 
 
-def client_of(settings: ConfdSettings, nodes: Sequence[str]) -> EtcdClient:
+def client_of(settings: ConfdSettings, nodes: Sequence[str]) -> CoreClient:
     """Certificates decide whether TLS is spoken, not the scheme of a node, as in confd; https
     without a CA trusts the system's. Raises SpecError for a file that cannot be read.
     """
@@ -137,8 +137,8 @@ def client_of(settings: ConfdSettings, nodes: Sequence[str]) -> EtcdClient:
     if tls is None and any(node.startswith("https://") for node in given):
         tls = Tls()
     if not (settings.basic_auth and settings.username):
-        return EtcdClient(given, tls)
-    return EtcdClient(given, tls, user=settings.username, password=settings.password)
+        return CoreClient(given, tls)
+    return CoreClient(given, tls, user=settings.username, password=settings.password)
 
 
 def _with_scheme(node: str, tls: Tls | None) -> str:

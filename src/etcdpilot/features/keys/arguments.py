@@ -27,7 +27,7 @@ from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 
@@ -62,7 +62,7 @@ class KeyCluster:
                 yield context.connection
 
     @asynccontextmanager
-    async def client(self) -> AsyncIterator[EtcdClient]:
+    async def client(self) -> AsyncIterator[CoreClient]:
         async with self.connection() as connection:
             yield connection.client()
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 
-from etcdpilot.etcd.client import EtcdClient
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError, NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Get, If, Put
 from etcdpilot.features.keys.export_lines import End, Head, LeaseLine, Line, Pair
@@ -24,7 +24,7 @@ TRIES, PAUSE_SECONDS, CALL_SECONDS = 20, 0.5, 15.0
 
 
 async def put(
-    client: EtcdClient, key: bytes, value: bytes, *, lease: int = 0, if_revision: int | None = None
+    client: CoreClient, key: bytes, value: bytes, *, lease: int = 0, if_revision: int | None = None
 ) -> Header:
     """Refused where `if_revision` (0: there must be no such key) is not the key's revision."""
     if if_revision is None:
@@ -69,7 +69,7 @@ class KeyImport:
     each old one.
     """
 
-    client: EtcdClient
+    client: CoreClient
     resume: bool = False
     only_missing: bool = False
     with_leases: bool = False

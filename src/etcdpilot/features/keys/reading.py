@@ -13,7 +13,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import Header, WatchEvent
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class CompactedGap:
     until: int
 
 
-async def get(client: EtcdClient, wanted: KeySelection) -> KeyPage:
+async def get(client: CoreClient, wanted: KeySelection) -> KeyPage:
     """One state of the store, read a few megabytes at a time."""
     if not wanted.prefix or wanted.limit:
         answer = await client.kv.range(
@@ -72,7 +72,7 @@ async def _each(kvs: tuple[KeyValue, ...]) -> AsyncIterator[KeyValue]:
         yield kv
 
 
-async def tree(client: EtcdClient, prefix: bytes, depth: int) -> Branch:
+async def tree(client: CoreClient, prefix: bytes, depth: int) -> Branch:
     """Counts and sizes below a prefix, `depth` parts deep."""
     root = Branch()
     async for kv in client.kv.scan(prefix):
@@ -81,7 +81,7 @@ async def tree(client: EtcdClient, prefix: bytes, depth: int) -> Branch:
 
 
 async def watch(
-    client: EtcdClient,
+    client: CoreClient,
     wanted: KeySelection,
     *,
     previous: bool = False,
@@ -108,7 +108,7 @@ async def watch(
             start = gone.revision
 
 
-async def export(client: EtcdClient, prefix: bytes, revision: int = 0) -> AsyncIterator[Line]:
+async def export(client: CoreClient, prefix: bytes, revision: int = 0) -> AsyncIterator[Line]:
     """The lines of an export: one state of the store, in the order of bytes."""
     found = await get(client, KeySelection(prefix, prefix=True, revision=revision))
     yield Head(prefix, revision or found.header.revision, found.count)
@@ -123,7 +123,7 @@ async def export(client: EtcdClient, prefix: bytes, revision: int = 0) -> AsyncI
     yield End(keys)
 
 
-async def pairs_below(client: EtcdClient, prefix: bytes) -> AsyncIterator[tuple[bytes, bytes]]:
+async def pairs_below(client: CoreClient, prefix: bytes) -> AsyncIterator[tuple[bytes, bytes]]:
     """Keys without the prefix, and their values, in the order of bytes."""
     async for kv in client.kv.scan(prefix):
         yield kv.key[len(prefix) :], kv.value

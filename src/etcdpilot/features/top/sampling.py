@@ -18,7 +18,7 @@ from etcdpilot.observing.members import cause_of, read_a_key
 from etcdpilot.observing.metrics import read_metrics
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.model.etcd.answers import MemberStatus
     from etcdpilot.model.reports.evidence import MemberMetrics
@@ -64,7 +64,7 @@ async def take_sample(connection: ClusterConnection) -> TopSample:
     return TopSample(datetime.now(UTC), tuple(members))
 
 
-async def timed_read(pinned: EtcdClient) -> Known[float] | Unknown:
+async def timed_read(pinned: CoreClient) -> Known[float] | Unknown:
     began = time.monotonic()
     try:
         await read_a_key(pinned, ANSWER_SECONDS)
@@ -90,7 +90,7 @@ class WriteCounter:
         self._began = now
         self._seconds: deque[tuple[float, Counter[bytes], Counter[bytes]]] = deque()
 
-    async def follow(self, client: EtcdClient) -> None:
+    async def follow(self, client: CoreClient) -> None:
         """Until it is cancelled, or the user may not read all keys."""
         while True:
             try:

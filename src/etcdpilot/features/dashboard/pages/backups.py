@@ -29,7 +29,7 @@ from etcdpilot.model.units import plural, size
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.snapshot.values import Manifest
 
@@ -185,7 +185,7 @@ async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> P
     return Page(f"Backup {name}", [("backup", body)], document, command)
 
 
-async def compare(path: Path, client: EtcdClient) -> BackupChanges:
+async def compare(path: Path, client: CoreClient) -> BackupChanges:
     """By the revisions at which keys were changed last. No value is read."""
     kept = await asyncio.to_thread(revisions_of, path)
     present: dict[bytes, int] = {}

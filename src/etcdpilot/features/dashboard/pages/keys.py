@@ -22,7 +22,7 @@ from etcdpilot.model.units import plural, size
 from etcdpilot.observing.key_history import history
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.key_value import KeyValue
 
@@ -335,7 +335,7 @@ async def change_key(cluster: WatchedCluster, query: bytes, form: Mapping[str, s
     return key_address(cluster, key, "value")
 
 
-async def write(client: EtcdClient, key: bytes, value: bytes, seen: int) -> None:
+async def write(client: CoreClient, key: bytes, value: bytes, seen: int) -> None:
     now = await client.kv.get(key)
     lease = now.lease if now is not None else 0
     answer = await client.kv.txn(

@@ -19,7 +19,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
-    from etcdpilot.etcd.client import EtcdClient
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.reports.status import MemberRow
 
@@ -155,7 +155,7 @@ async def estimate(cluster: WatchedCluster) -> list[Share] | EtcdpilotError | No
     return await cluster.questions.ask("shares", find_out)
 
 
-async def shares_of(client: EtcdClient) -> list[Share]:
+async def shares_of(client: CoreClient) -> list[Share]:
     """The folders at the first level that has several, the largest first."""
     entries = (await list_level(client.kv, b"")).entries
     while len(entries) == 1 and entries[0].is_folder:
