@@ -89,6 +89,12 @@ EXCLUSIONS = (
         is_blocked_by_an_edit,
     ),
     Ending(
+        "expired-on-the-way-to-http",
+        "Once the cluster file says `mode: off`, nothing renews the certificates of members that "
+        "still use them.",
+        lambda user, _: user.site.read().get("tls", {}).get("mode") == "off" and printed(user, "certificate has expired"),
+    ),
+    Ending(
         "pause-forgotten",
         "Only the lost state directory knew that etcdpilot has paused Patroni.",
         lambda user, problem: "state lost while paused" in user.notes and "still paused" in problem,
