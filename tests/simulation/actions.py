@@ -200,6 +200,8 @@ def bring_back(user, machines):
     for machine in machines:
         user.say(f"{machine.address} returns, with the data that it had")
         user.world.boot(machine)
+        if user.given_up == user.world.promises.cluster_id:
+            user.notes.add("returned too early")
 
 
 def end_faults(user, *, hosts_return):

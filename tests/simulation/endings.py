@@ -8,8 +8,7 @@ from tests.simulation.company import YEAR
 
 
 class Ending(NamedTuple):
-    """Only a dead end can have one: a broken promise always fails. `applies` gets the user, and
-    the text of the failure."""
+    """`applies` gets the user, and the text of the failure."""
 
     code: str
     why: str
@@ -46,6 +45,11 @@ QUESTIONS = (
         lambda user, _: lost_hosts(user) == user.members,
     ),
     Ending(
+        "new-cluster-without-hosts",
+        "The cluster was destroyed, and a host is gone. Where shall the next one run?",
+        lambda user, _: lost_hosts(user) and printed(user, "The cluster does not exist"),
+    ),
+    Ending(
         "incomplete-file",
         "Which cluster file contains all members that `destroy` shall stop?",
         lambda user, _: printed(user, "has members that the cluster file lacks"),
@@ -69,7 +73,7 @@ QUESTIONS = (
     ),
 )
 
-# Known defects. Whoever repairs one deletes it here.
+# Dead ends that are known defects. Whoever repairs one deletes it here.
 EXCLUSIONS = (
     Ending(
         "adopted-certificates-expire",
@@ -92,11 +96,25 @@ EXCLUSIONS = (
         "expired-on-the-way-to-http",
         "Once the cluster file says `mode: off`, nothing renews the certificates of members that "
         "still use them.",
-        lambda user, _: user.site.read().get("tls", {}).get("mode") == "off" and printed(user, "certificate has expired"),
+        lambda user, _: (
+            user.site.read().get("tls", {}).get("mode") == "off"
+            and printed(user, "certificate has expired")
+        ),
     ),
     Ending(
         "pause-forgotten",
         "Only the lost state directory knew that etcdpilot has paused Patroni.",
         lambda user, problem: "state lost while paused" in user.notes and "still paused" in problem,
+    ),
+)
+
+# The only ending with a broken promise.
+LOST_HOSTS_RETURN = Ending(
+    "lost-hosts-return-too-early",
+    "Hosts that the user has declared lost return before the new cluster runs. The old cluster "
+    "accepts writes again, and the recovery goes on without them.",
+    lambda user, problem: (
+        "returned too early" in user.notes
+        and problem.startswith(("Two clusters", "A recovery has lost"))
     ),
 )

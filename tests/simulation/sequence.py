@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from tests.simulation import actions, advice
 from tests.simulation.commands import CHANGING, LOOKING
 from tests.simulation.drawing import simpler
-from tests.simulation.endings import EXCLUSIONS, QUESTIONS
+from tests.simulation.endings import EXCLUSIONS, LOST_HOSTS_RETURN, QUESTIONS
 from tests.simulation.health import why_unhealthy
 from tests.simulation.user import Failure, User
 
@@ -43,7 +43,9 @@ def live(site, sequence):
         settle(user, hosts_return=sequence.hosts_return)
     except Failure as failure:
         problem = str(failure)
-        allowed = (*QUESTIONS, *EXCLUSIONS) if isinstance(failure, DeadEnd) else ()
+        allowed = (
+            (*QUESTIONS, *EXCLUSIONS) if isinstance(failure, DeadEnd) else (LOST_HOSTS_RETURN,)
+        )
         ending = next((each.code for each in allowed if each.applies(user, problem)), FAILED)
     transcript = "\n".join(user.transcript).replace(str(site.root), "")
     return Run(ending, problem, transcript, user.counts)
@@ -120,6 +122,7 @@ def progress(user):
     world = user.world
     return (
         user.site.file.read_text(),
+        sum(each.code == 0 and "✓ [" in each.text for each in user.results),
         tuple(
             (each.pid, each.store.is_full, *each.store.members.values()) for each in world.processes
         ),

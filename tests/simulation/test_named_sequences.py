@@ -96,3 +96,21 @@ def test_a_full_database_is_freed_although_two_members_are_lost(begin):
     fault(user, "wipe", 3)
     settle(user, hosts_return=False)
     assert not user.world.leader.store.is_full
+
+
+def test_a_restore_is_continued_without_the_hosts_that_were_lost_during_it(begin):
+    user = begin()
+    assert user.type("restore latest", killed_at="configure").code == KILLED
+    fault(user, "lose", 0)
+    fault(user, "lose", 1)
+    follow(user, user.type("apply"))
+    assert user.world.leader
+
+
+def test_the_suggested_recovery_also_leaves_out_a_host_that_has_not_joined_again(begin):
+    user = begin()
+    fault(user, "lose", 1)
+    assert user.type("restore latest --lost etcd-1").code == 0
+    fault(user, "lose", 0)
+    follow(user, user.type("apply"))
+    assert user.world.leader

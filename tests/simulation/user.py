@@ -28,8 +28,9 @@ class User:
         self.transcript = []
         self.results = []
         self.counts = Counter()
-        self.notes = set()  # for `endings.py`: what has happened that a later issue is about
+        self.notes = set()  # for `endings.py`: what has happened that a known defect needs
         self.export = None  # the file of the last `state export`
+        self.given_up = None  # the ID of the cluster whose hosts were last declared lost
         self.meanwhile = []  # what happens after each of the next steps, if anything
 
     def say(self, text):
@@ -78,6 +79,8 @@ class User:
         promises = self.world.promises
         promises.may_stop = name in STOPPING or self.is_expired()
         promises.is_destroyed |= name == "destroy"
+        if "--lost" in words:
+            self.given_up = promises.cluster_id
         if name == "recover quorum":
             promises.salvageable = (
                 0 if "--accept-data-loss" in words else self.writes_of_survivors(words)

@@ -48,6 +48,7 @@ from etcdpilot.model.state.locks import (
 )
 from etcdpilot.observing.clock import Clock
 
+RECOVER = Command("recover quorum", again=True)
 RENEW_SECONDS = 5.0
 # a change on a host may begin so long after a confirmation: half of the time until it is stale
 FRESH_SECONDS = 15.0
@@ -98,7 +99,8 @@ class ClusterLock:
 
     `names` are the members whose hosts count for a majority. Those in `leaving` are locked too, as
     far as they can be reached: what is done there is fenced like everything else. `voters` are the
-    recorded members of the cluster, `without` those whose machines are gone.
+    recorded members of the cluster, `without` those whose machines are gone. `rebuild` is
+    suggested if most of them may be.
     """
 
     def __init__(
@@ -112,11 +114,12 @@ class ClusterLock:
         voters: frozenset[str] = frozenset(),
         without: frozenset[str] = frozenset(),
         expires: bool = True,
+        rebuild: Command = RECOVER,
     ) -> None:
         self.names, self.all_names = names, (*names, *leaving)
         self.before: Holder | None = None  # who held it and had stopped
         self._hosts, self._clock, self._expires = hosts, clock, expires
-        self._voters, self._without = voters, without
+        self._voters, self._without, self._rebuild = voters, without, rebuild
         self._lock = HostLock(lock.cluster, lock.owner, self.require, controller=lock.controller)
         self._confirmed = Moment.now(clock)
         self._restarted: set[str] = set()  # hosts that have no lock any more
@@ -291,18 +294,18 @@ class ClusterLock:
     def _way_without(self, missing: list[str]) -> Advice:
         """How to go on if these machines never come back, where the cluster has no quorum without
         them."""
-        gone = [name for name in sorted({*missing, *self._without}) if name in self._voters]
-        if self._voters and not self._voters & set(missing):
+        gone = {*missing, *self._without}
+        if self._voters and not self._voters & gone:
             return Remedy(
                 f"\n{', '.join(missing)} did not join the cluster yet, and can also be removed from the cluster file.",
                 "Or give each one another host:",
                 Command("member replace {} --host HOST", missing[0]),
             )
-        if not gone or len(self._voters) - len(gone) > len(self._voters) // 2:
+        if not self._voters or len(self._voters - gone) > len(self._voters) // 2:
             return ""
         return Remedy(
-            "\nIf their machines are gone for good, rebuild the cluster from the data of the others:",
-            Command("recover quorum", again=True).option("--lost", *gone),
+            "\nIf their machines are gone for good, rebuild the cluster without them:",
+            self._rebuild.option("--lost", *sorted(gone)),
         )
 
 
@@ -315,6 +318,7 @@ async def locked_hosts(
     *,
     voters: frozenset[str] = frozenset(),
     expires: bool = True,
+    rebuild: Command = RECOVER,
 ) -> AsyncIterator[ClusterLock]:
     """Hold the lock while the block runs, and release it however the block ends. Refused names who
     holds it.
@@ -333,7 +337,15 @@ async def locked_hosts(
         member.name for member in hosts.wanted.former if member.name not in {*counted, *without}
     )
     held = ClusterLock(
-        hosts, lock, names, clock, leaving=leaving, voters=voters, without=without, expires=expires
+        hosts,
+        lock,
+        names,
+        clock,
+        leaving=leaving,
+        voters=voters,
+        without=without,
+        expires=expires,
+        rebuild=rebuild,
     )
     renewing: asyncio.Task[None] | None = None
     try:

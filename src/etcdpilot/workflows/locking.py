@@ -6,12 +6,14 @@ import sys
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
-from etcdpilot.applying.locking import HeldLock, interrupted, locked_hosts
+from etcdpilot.applying.locking import RECOVER, HeldLock, interrupted, locked_hosts
 from etcdpilot.hosts.lock import HostLock
+from etcdpilot.model.advice import Command
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.state.directory import LockedState, state_home
 from etcdpilot.state.lock import locked, owner_line
 from etcdpilot.state.records import CONTROLLER
+from etcdpilot.state.restores import begun
 from etcdpilot.workflows.opening import (
     ClusterContext,
     LockedContext,
@@ -92,6 +94,7 @@ def lock_on_hosts(
         else frozenset[str]()
     )
     controller = context.state.read(CONTROLLER).line(context.identity.cluster_id)
+    restore = begun(context.state)  # it refuses every other command
     return locked_hosts(
         context.hosts,
         HostLock(context.wanted.name, owner, controller=controller),
@@ -99,6 +102,7 @@ def lock_on_hosts(
         without,
         voters=voters,
         expires=expires,
+        rebuild=Command(restore.verb, again=True) if restore else RECOVER,
     )
 
 
