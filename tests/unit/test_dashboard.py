@@ -358,6 +358,17 @@ async def test_an_unexpected_error_of_a_change_is_shown_on_a_page(
     assert page.status == 400 and "/backups/1.db could not be written." in page.text
 
 
+async def test_an_error_as_json_selects_the_cluster_of_its_page(
+    browser: Browser, cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise HostFailed("prod", "No.", remedy=Remedy(Command("apply")))
+
+    monkeypatch.setattr("etcdpilot.features.dashboard.server.members_page", fail)
+    cluster.selection = Selection("prod.yaml")
+    assert "etcdpilot apply -f prod.yaml" in (await browser.get("/c/prod/members.json")).text
+
+
 async def test_unknown_pages_and_clusters_get_404(browser: Browser) -> None:
     for path in ("/c/prod/nothing", "/c/other/members", "/c/prod/plans/20260131T140500Z-00000000"):
         assert (await browser.get(path)).status == 404, path

@@ -19,7 +19,7 @@ from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Busy, Refused, SpecError, StalePlanError
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.reports.health import Proof
+from etcdpilot.model.reports.health import Proof, ProofOf
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.spec.backups import BackupSpec
 from etcdpilot.model.spec.issuers import installed_issuer
@@ -68,7 +68,6 @@ from etcdpilot.workflows.timers.installing import install_timer
 from etcdpilot.workflows.timers.jobs import upkeep_job
 from etcdpilot.workflows.timers.scheduling import Installed
 from etcdpilot.workflows.upkeep import repairs
-from etcdpilot.workflows.upkeep.access import LOG_IN
 from etcdpilot.workflows.upkeep.maintenance import renew_certificates
 from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
 from tests.states import writing
@@ -335,7 +334,9 @@ def test_the_password_of_a_proxy_is_not_written_into_the_unit(
     assert secrets["HTTPS_PROXY"].startswith("http://jo:s3cret@")
 
 
-@pytest.mark.parametrize(("what", "is_explained"), [(LOG_IN, True), ("ask the members", False)])
+@pytest.mark.parametrize(
+    ("what", "is_explained"), [(ProofOf.LOG_IN, True), ("ask the members", False)]
+)
 def test_a_timer_that_cannot_log_in_is_told_about_the_ssh_agent(
     what: str, is_explained: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -12,7 +12,7 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import Effort, HashOfPresentKeys, differences
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.health import SAME_DATA, Health, Proof
+from etcdpilot.model.reports.health import Health, Proof, ProofOf
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.digests import AnsweringMember, digests_of
 from etcdpilot.observing.members import DECIDING_SECONDS, ask
@@ -115,16 +115,20 @@ async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -
         if isinstance(status, Known)
     }
     if len(members) == 1:
-        return Proof(SAME_DATA, "", True)
+        return Proof(ProofOf.SAME_DATA, "", True)
     is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in observed.alarms)
     digests = await digests_of(members, Effort.COMPLETE, writes_are_refused=is_corrupt)
     known = {name: each.value for name, each in digests.items() if isinstance(each, Known)}
     for difference in differences(known):
-        return Proof(SAME_DATA, "", False, f"{difference.culprits}; hashes {difference.text}")
+        return Proof(
+            ProofOf.SAME_DATA, "", False, f"{difference.culprits}; hashes {difference.text}"
+        )
     for name, each in digests.items():
         if isinstance(each, Unknown):
             why = f"not checked. {name}: {each.why}." + (" " + each.remedy if each.remedy else "")
-            return Proof(SAME_DATA, "", False, why, checked=False)
+            return Proof(ProofOf.SAME_DATA, "", False, why, checked=False)
     if any(isinstance(each, HashOfPresentKeys) for each in known.values()):
-        return Proof(SAME_DATA, "", True, "all present keys were compared, but no old revisions")
-    return Proof(SAME_DATA, "", True)
+        return Proof(
+            ProofOf.SAME_DATA, "", True, "all present keys were compared, but no old revisions"
+        )
+    return Proof(ProofOf.SAME_DATA, "", True)

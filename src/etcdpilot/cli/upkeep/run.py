@@ -93,15 +93,17 @@ def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: boo
 
 
 def check(call: Invocation, chosen: SelectedCluster, *, scheduled: bool) -> NoReturn:
-    from etcdpilot.model.reports.health import Health
-    from etcdpilot.workflows.upkeep.access import LOG_IN, check_access
+    from etcdpilot.model.reports.health import Health, ProofOf
+    from etcdpilot.workflows.upkeep.access import check_access
 
     access = Health(asyncio.run(check_access(maintained(chosen))))
     if call.wants_json:
         click.echo(documents.dump(documents.health_document(access)))
     else:
         say(texts.access_text(access))
-        if scheduled and any(each.what == LOG_IN and not each.holds for each in access.proofs):
+        if scheduled and any(
+            each.what is ProofOf.LOG_IN and not each.holds for each in access.proofs
+        ):
             click.echo(NO_AGENT)
     sys.exit(0 if access.healthy else 1)
 

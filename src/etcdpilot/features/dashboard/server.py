@@ -47,7 +47,7 @@ from etcdpilot.features.dashboard.pages.plans import plans_page, proposal_page, 
 from etcdpilot.features.dashboard.pages.space import space_page
 from etcdpilot.features.dashboard.pages.timeline import timeline_page
 from etcdpilot.features.dashboard.proposals import Planner
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.state.runs import request_stop
 
@@ -254,9 +254,8 @@ class Dashboard:
         cluster = self.frame(request).cluster or self.clusters[0]
         status = error.status if isinstance(error, NoSuchPage) else 400
         content = error_view(error, cluster)
-        return Page(
-            "This does not work", [("error", content)], {"error": str(error)}, status=status
-        )
+        found = {"error": rendered(error.whole, cluster.selection)}
+        return Page("This does not work", [("error", content)], found, status=status)
 
     def cluster(self, request: Request) -> WatchedCluster:
         slug = request.path_params["cluster"]

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 
-SAME_DATA = "same data on all members that answer"
+
+class ProofOf(StrEnum):
+    """The checks whose results other code looks for."""
+
+    SAME_DATA = "same data on all members that answer"
+    LOG_IN = "log in to the host"
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,5 +42,6 @@ class Health:
     @property
     def data_differs(self) -> bool:
         return any(
-            each.what == SAME_DATA and each.checked and not each.holds for each in self.proofs
+            each.what is ProofOf.SAME_DATA and each.checked and not each.holds
+            for each in self.proofs
         )

@@ -7,7 +7,7 @@ import secrets
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.health import Proof
+from etcdpilot.model.reports.health import Proof, ProofOf
 from etcdpilot.state.directory import StateFolder
 
 if TYPE_CHECKING:
@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.opening import ClusterContext
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
-LOG_IN = "log in to the host"
-
 
 async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
     """Log in to the hosts, ask the members, write to the store, and read the CA keys."""
@@ -25,7 +23,7 @@ async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
     async with cluster.opened() as context:
         if cluster.wanted.abilities.uses_ssh:
             names = [member.name for member in cluster.wanted.members]
-            logins = (proof(LOG_IN, name, log_in(context, name)) for name in names)
+            logins = (proof(ProofOf.LOG_IN, name, log_in(context, name)) for name in names)
             found += await asyncio.gather(*logins)
         found.append(await proof("ask the members", "", ask_members(context)))
         if cluster.wanted.has_hosts:

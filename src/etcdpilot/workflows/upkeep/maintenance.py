@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
-from etcdpilot.model.reports.health import SAME_DATA
+from etcdpilot.model.reports.health import ProofOf
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
@@ -136,7 +136,7 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
 
     async with cluster.opened() as context:
         health = await health_of_cluster(context)
-    found = next((each for each in health.proofs if each.what == SAME_DATA), None)
+    found = next((each for each in health.proofs if each.what is ProofOf.SAME_DATA), None)
     if found is None:
         return TaskResult(Task.COMPARE, Outcome.WAITING, "No member answers reads.")
     if found.holds:
