@@ -50,3 +50,24 @@ def test_a_restore_whose_ca_keys_are_lost_is_finished_after_a_rescue(cluster: Cl
     assert open_kinds(cluster) == []
     assert "from the beginning" in cluster.run("kv", "get", "kept").out
     cluster.run("health")
+
+
+def test_an_interrupted_restore_is_continued_also_after_a_complete_one(cluster: Cluster):
+    cluster.run("restore", "--yes")
+    assert cluster.run_and_kill("after:4", "restore", "s.db", "--yes").code == KILLED
+    assert "restored and verified" in cluster.run("restore", "--yes").out
+    assert open_kinds(cluster) == [] and cluster.members()
+
+
+def test_an_outdated_record_of_a_restore_undoes_no_later_write(cluster: Cluster):
+    """As on the first machine, after another one has finished the restore from an export."""
+    record = cluster.state / "operations.json"
+    unfinished = record.read_bytes()
+    cluster.run("restore", "--yes")
+    cluster.add(1)
+    cluster.run("kv", "put", "later", "after the restore")
+    (cluster.state / "restore.json").unlink()
+    record.write_bytes(unfinished)
+    cluster.run("restore", "--yes")
+    assert "after the restore" in cluster.run("kv", "get", "later").out
+    assert open_kinds(cluster) == [] and len(cluster.members()) == 2

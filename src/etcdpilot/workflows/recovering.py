@@ -10,12 +10,15 @@ from pathlib import Path
 
 from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
 from etcdpilot.hosts.local import LocalHost
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.etcd.revisions import BUMP
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import Survivor, losses, most_advanced
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.restoring import (
     DEFAULT_QUOTA,
     Restore,
@@ -36,8 +39,8 @@ from etcdpilot.planning.commands.recovering import (
 from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER
-from etcdpilot.state.restores import has_switched, note_restore, unfinished
+from etcdpilot.state.records import FORMER, OPERATIONS
+from etcdpilot.state.restores import begun, has_switched, note_restore, unfinished
 from etcdpilot.state.store import LOCK
 from etcdpilot.workflows import cluster_file, looking, new_local_cluster, opening, operations
 from etcdpilot.workflows.opening import ClusterContext
@@ -69,6 +72,7 @@ async def settle_above_all_revisions(
 ) -> Restore:
     """Like `settle`. The snapshot of an interrupted restore is read again if its revision does not
     fit any more: the cluster may have gone on, or have started with it under another identity."""
+    await assume_started_if_changed(context)
     restore = settle(context, source, options)
     if source is not None or restore.started or not restore.bump:
         return restore
@@ -88,6 +92,28 @@ async def settle_above_all_revisions(
         ),
         options,
     )
+
+
+async def assume_started_if_changed(context: ClusterContext) -> None:
+    """Another machine may have finished the restore, with a copy of these records, and have changed
+    the members since. Restoring the new members would undo writes, or stop the cluster."""
+    restore = begun(context.state)
+    if restore is None:
+        return
+    inputs = await looking.look(context, remember(context.state, context.identity))
+    data = (host.data for host in inputs.observed.reachable.values())
+    stored = {each.member_id for each in data if each.cluster_id == restore.cluster_id}
+    listed = {as_hex(entry.id) for entry in inputs.entries.values()}
+    answering = {
+        as_hex(status.value.cluster_id)
+        for _, status in inputs.observed.etcd.statuses
+        if isinstance(status, Known)
+    }
+    own = set(dict(restore.member_ids).values())
+    if any(stored - own) or (answering == {restore.cluster_id} and listed and listed != own):
+        started = OpenOperation.of_restore(restore.moved_on())
+        updated = (started if each.restore else each for each in context.state.operations())
+        context.state.assume(OPERATIONS, tuple(updated))
 
 
 def is_far_above(restore: Restore, seen: int) -> bool:

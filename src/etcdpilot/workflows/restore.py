@@ -11,8 +11,7 @@ from etcdpilot.backups.catalogue import is_copy
 from etcdpilot.observing.restoring import Terms, judged_source
 from etcdpilot.observing.users import ask_whether_enabled
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import RESTORE
-from etcdpilot.state.restores import begun, keep_fetched, note_restore, unfinished
+from etcdpilot.state.restores import begun, keep_fetched, last_restore, note_restore, unfinished
 from etcdpilot.workflows import recovering
 from etcdpilot.workflows.execute import Agreement, Change, Goal, Planner, execute
 from etcdpilot.workflows.recovering import RestoreOptions
@@ -191,7 +190,7 @@ def restoring(root: Path, snapshot: SnapshotFile | None, options: RestoreOptions
 
 def completed_restore(root: Path) -> Restore | None:
     """The last restore or recovery, unless it is unfinished."""
-    last = StateFolder(root).read(RESTORE)
+    last = last_restore(StateFolder(root))
     return last if last is not None and last.done else None
 
 
