@@ -188,6 +188,28 @@ def test_members_read_users_from_certificates_before_authentication_is_enabled(
     assert site.has_nothing_to_do() and site.healthy()
 
 
+def test_the_first_change_of_an_adopted_cluster_may_remove_a_member(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    three_hosts.clean(3)
+    build(three_hosts.hosts, ALLBLUE, ETCD[OLD])
+    site = adopted(Site(three_hosts, tmp_path / "site"), three_hosts.hosts)
+    site.run("member", "remove", "node03", "--yes")
+    assert [host.runs("etcd") for host in three_hosts.hosts] == [True, True, False]
+
+
+def test_an_adopted_cluster_is_restored_from_its_first_backup_when_no_member_runs(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    three_hosts.clean(1)
+    build(three_hosts.hosts, ALLBLUE, ETCD[OLD])
+    site = adopted(Site(three_hosts, tmp_path / "site"), three_hosts.hosts)
+    site.run("backup", "save", "first.db")
+    three_hosts.hosts[0].run("systemctl stop etcd")
+    site.run("restore", "first.db", "--yes-i-mean", site.name)
+    assert site.healthy()
+
+
 def test_a_cluster_whose_file_and_state_are_lost_is_described_again(
     three_hosts: Lab, tmp_path: Path
 ) -> None:

@@ -73,14 +73,15 @@ async def save(
 
     cluster, connection = context.wanted.name, context.connection
     source = member or await choose_source(connection)
+    # The first records of an adopted cluster. A restore needs them when no member runs.
+    with suppress(Busy):
+        keep_assumed(context, "backup save")
     if isinstance(place, Path):
         saved = await save_to_file(connection, source, cluster, place, context.clock)
         return await with_warnings(saved, context)
     saved = await save_to_store(
         connection, source, cluster, place, context.clock, scheduled=scheduled
     )
-    with suppress(Busy):  # the first records of an adopted cluster belong in the copy
-        keep_assumed(context, "backup save")
     note = await keep_state_copy(context.wanted, context.state.root, place, saved.manifest)
     saved = await with_warnings(saved, context)
     return replace(saved, notes=(*saved.notes, note)) if note else saved

@@ -231,6 +231,10 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
     wanted, warnings = cluster_file.interpret(text, path)
     wanted_before = wanted
     if change.edit is not None:
+        if wanted.adopted is not None and state.identity() is None:
+            # Its first records must have the members and the release from before the edit.
+            async with opening.open_cluster(wanted, state):
+                pass
         text = await change.edit(CurrentFile(path, before, wanted, state))
         wanted, warnings = cluster_file.interpret(text, path)
     if change.origin is Origin.FIRST_RELEASE:
@@ -256,8 +260,8 @@ async def run_stage(
         if file.differs:
             await operations.check_before_edit(context, plan, file.wanted_before)
             await operations.prepare(context, plan)
+        keep_findings(context)  # first: some of them cannot be found again with the edited file
         replace_text(file.path, file.before, file.text)
-        keep_findings(context)
         abandon_destruction(context, plan)
 
     first, last = await follow_plans(
