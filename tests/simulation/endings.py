@@ -50,6 +50,13 @@ QUESTIONS = (
         lambda user, _: lost_hosts(user) and printed(user, "The cluster does not exist"),
     ),
     Ending(
+        "move-before-restart",
+        "Shall the data of an adopted member move? Then the cluster file must be set back first.",
+        lambda user, _: printed(
+            user, "cannot be moved before etcdpilot has installed its own files"
+        ),
+    ),
+    Ending(
         "incomplete-file",
         "Which cluster file contains all members that `destroy` shall stop?",
         lambda user, _: printed(user, "has members that the cluster file lacks"),

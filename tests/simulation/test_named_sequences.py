@@ -114,3 +114,22 @@ def test_the_suggested_recovery_also_leaves_out_a_host_that_has_not_joined_again
     fault(user, "lose", 0)
     follow(user, user.type("apply"))
     assert user.world.leader
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_the_data_of_an_adopted_member_moves_only_once_its_service_has_a_guard(begin, is_stopped):
+    user = begin(origin="adopted", members=1)
+    if is_stopped:
+        fault(user, "stop", 0)
+    as_adopted = user.site.read()
+    edit(user, "data", 0)
+    refused = user.type("apply", killed_at="stop etcd-0 and move its data")
+    assert refused.code == 3
+    user.site.write(as_adopted)
+    settle(user)
+    follow(user, refused)
+    edit(user, "data", 0)
+    assert user.type("apply", killed_at="stop etcd-0 and move its data").code == KILLED
+    fault(user, "reboot", 0)
+    settle(user)
+    assert user.world.leader.options["data-dir"] == "/srv/etcd0"

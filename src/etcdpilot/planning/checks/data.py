@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -38,6 +38,7 @@ def data_refusals(
     can_wait = comes_up_without(lost, observed) or one_by_one
     elsewhere = data_elsewhere(wanted, observed) if formed else {}
     yield from occupied_directory_refusals(wanted, observed) if formed else ()
+    yield from unguarded_move_refusals(wanted, observed, elsewhere)
     begun = tuple(each.name for each in wanted.members if began_otherwise(inputs, each.name))
     if begun:
         yield begins_again(begun, wanted)
@@ -259,6 +260,25 @@ def data_elsewhere(wanted: ClusterSpec, observed: Observation) -> dict[str, str]
     """Those of them whose new place is free."""
     moved = moved_data(wanted, observed).items()
     return {name: place for name, place in moved if not observed.reachable[name].data.has_member}
+
+
+def unguarded_move_refusals(
+    wanted: ClusterSpec, observed: Observation, elsewhere: dict[str, str]
+) -> Iterator[Refusal]:
+    """The service with which a member was adopted has no guard. After an interrupted move, it would
+    start empty in the old directory."""
+    for name, place in elsewhere.items():
+        if wanted.adopted is not None and isinstance(observed.reachable[name].marker, Absent):
+            yield Refusal(
+                f"The data of {name} cannot be moved before etcdpilot has installed its own files there.",
+                f"Its present service would start without data in {place} if the move were interrupted.",
+                Remedy(
+                    f"Set paths.data back to {place}, and restart the members. Then change it again:",
+                    Command("restart"),
+                ),
+                "I7",
+                members=(name,),
+            )
 
 
 def occupied_directory_refusals(wanted: ClusterSpec, observed: Observation) -> Iterator[Refusal]:
