@@ -71,7 +71,7 @@ QUESTIONS = (
     Ending(
         "backups-or-auth",
         "Shall the members get a certificate of root, or stop taking backups?",
-        lambda _, problem: "the members could not take their backups" in problem,
+        lambda user, _: printed(user, "the members could not take their backups"),
     ),
     Ending(
         "external-without-quorum",
@@ -92,6 +92,14 @@ EXCLUSIONS = (
         "A copy of the state directory from before a restore, a recovery or a CA rotation is not "
         "recognized as outdated.",
         lambda user, _: "state lost" in user.notes and printed(user, "another state directory"),
+    ),
+    Ending(
+        "adopted-without-state",
+        "Without its state directory, an adopted cluster is adopted again, which fails once its "
+        "members have moved. No message names `state take-over`.",
+        lambda user, problem: (
+            "state lost" in user.notes and "its certificates cannot be found" in problem
+        ),
     ),
     Ending(
         "edit-blocks-repair",

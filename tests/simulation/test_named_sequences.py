@@ -133,3 +133,11 @@ def test_the_data_of_an_adopted_member_moves_only_once_its_service_has_a_guard(b
     fault(user, "reboot", 0)
     settle(user)
     assert user.world.leader.options["data-dir"] == "/srv/etcd0"
+
+
+def test_an_interrupted_restore_is_continued_although_an_earlier_one_is_complete(begin):
+    user = begin()
+    assert user.type("restore latest").code == 0
+    assert user.type("restore latest", killed_at="configure").code == KILLED
+    follow(user, user.type("apply"))
+    assert why_unhealthy(user) == ""

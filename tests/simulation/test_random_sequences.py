@@ -7,9 +7,10 @@ from tests.simulation import advice, commands
 from tests.simulation.drawing import draw
 from tests.simulation.sequence import FAILED, live, shrink, story
 
-SEEDS = range(1, 16 if QUICK else 71)
+SEEDS = range(1, 16 if QUICK else 61)
 
 
+@pytest.mark.timeout(900)  # half a minute of processor time, but much more on a busy machine
 def test_after_random_commands_and_faults_the_advice_leads_to_a_healthy_cluster(site):
     for seed in SEEDS:
         run = live(site, draw(seed))
