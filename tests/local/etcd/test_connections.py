@@ -323,7 +323,7 @@ SCRIPT = """
 import asyncio, sys
 from pathlib import Path
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import Client
+from etcdpilot.etcd.client import CoreClient as Client
 
 async def main(close):
     asyncio.get_running_loop().slow_callback_duration = 60  # asyncio must not report a slow machine

@@ -146,7 +146,7 @@ SNAPSHOT_AND_PEAK = """
 import asyncio, resource, sys
 from pathlib import Path
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.client import Client
+from etcdpilot.etcd.client import CoreClient as Client
 
 async def main():
     folder, endpoint = sys.argv[1:]
