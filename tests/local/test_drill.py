@@ -8,6 +8,7 @@ import os
 import shutil
 import signal
 import time
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -43,12 +44,11 @@ def test_a_drill_proves_the_newest_backup_and_leaves_nothing_but_a_note(cluster:
     said = cluster.run("-o", "json", "backup", "drill").document
     assert said["holds"] and said["differences"] == [] and (said["leases"], said["users"]) == (3, 2)
     (backup,) = cluster.run("-o", "json", "backup", "list").document["backups"]
-    assert backup["proved_at"][:16] == said["at"][:16]
+    began = datetime.fromisoformat(said["at"]).replace(microsecond=0)
+    assert began <= datetime.fromisoformat(backup["proved_at"]) <= datetime.now(UTC)
     noted = cluster.run("status", "-o", "json").document["backups"]
-    assert (
-        noted["newest"]["name"] == backup["name"]
-        and noted["newest"]["proved_at"][:16] == said["at"][:16]
-    )
+    assert noted["newest"]["name"] == backup["name"]
+    assert began <= datetime.fromisoformat(noted["newest"]["proved_at"]) <= datetime.now(UTC)
     assert cluster.members() == before
     assert not (cluster.state / "drill").exists()
     # A drill that is killed leaves its temporary cluster running. The next drill removes it.

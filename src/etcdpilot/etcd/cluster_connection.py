@@ -111,6 +111,12 @@ class ClusterConnection:
             if self._client is not None:
                 self._client._calls.use(self.usable)
 
+    def prefer(self, name: str) -> None:
+        """Try this member first for calls that any member may answer."""
+        if name not in self.avoided:
+            self.client()._calls.use((self.endpoints[name],))
+            self.client()._calls.use(self.usable)
+
     async def listening(
         self, seconds: float = CONNECT_SECONDS, *, only: tuple[str, ...] = ()
     ) -> frozenset[str]:

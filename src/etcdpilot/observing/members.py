@@ -134,7 +134,11 @@ async def ask_all(
         alarms(connection, within),
         statuses_of(connection, tuple(connection.endpoints), listening, within),
     )
-    if connection.avoided != avoided:  # the wrong members may have been asked
+    answering = [name for name, status in statuses if isinstance(status, Known)]
+    was_missed = bool(answering) and isinstance(members, Unknown)
+    if was_missed:  # the time went to endpoints that do not answer
+        connection.prefer(answering[0])
+    if was_missed or connection.avoided != avoided:  # the wrong members may have been asked
         members, raised = await asyncio.gather(
             member_list(connection, within), alarms(connection, within)
         )

@@ -16,6 +16,7 @@ from etcdpilot.features.confd.running import settings_of
 from etcdpilot.features.confd.settings import read_flags
 from etcdpilot.features.confd.staging import Staged
 from etcdpilot.model.errors import Refused, SpecError
+from lab import probes
 from tests.local.confd.folders import Folder, Memory
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
@@ -351,8 +352,14 @@ async def test_a_command_that_hangs_is_ended_with_all_that_it_started(
     assert not await folder.confd(keys).once()
     assert "no answer within 0.3 s" in folder.log
     child = int((folder.root / "child").read_text())
-    state = Path(f"/proc/{child}/stat")
-    assert not state.exists() or state.read_text().rpartition(")")[2].split()[0] == "Z"
+
+    def has_ended() -> bool:
+        try:
+            return Path(f"/proc/{child}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
+        except (FileNotFoundError, ProcessLookupError):
+            return True
+
+    probes.until(has_ended, 10)  # a killed process ends when it gets the processor
 
 
 async def test_a_reload_may_leave_a_service_running(folder: Folder, keys: Memory) -> None:
