@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile import cache
 from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.files.reading import folder_of, read_text
 from etcdpilot.model.errors import Problem
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory, Wheel
-
-if TYPE_CHECKING:
-    pass
 
 
 def read_file(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
