@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import replace
 
 from etcdpilot.applying.locking import RECOVER, HeldLock, interrupted, locked_hosts
 from etcdpilot.hosts.lock import HostLock
@@ -102,7 +103,7 @@ def lock_on_hosts(
         without,
         voters=voters,
         expires=expires,
-        rebuild=Command(restore.verb, again=True) if restore else RECOVER,
+        rebuild=replace(Command.recorded(restore.verb), again=True) if restore else RECOVER,
     )
 
 
