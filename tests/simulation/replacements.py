@@ -1,6 +1,7 @@
 """All that is not real while a sequence runs. Each name is replaced wherever it was imported."""
 
 import asyncio
+import ipaddress
 import os
 import random
 import secrets
@@ -22,12 +23,15 @@ from cryptography.hazmat.primitives.kdf import scrypt
 import etcdpilot
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
+from etcdpilot.model import member_refs
+from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.survivors import LogEnd
 from etcdpilot.observing import clock, consumers, handshake, listeners
 from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting
-from etcdpilot.rendering import running
+from etcdpilot.rendering import marker, running
+from etcdpilot.state.declaring import Stored
 from etcdpilot.workflows import asking, backups, cluster_file, replaying
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated
@@ -36,6 +40,21 @@ from tests.simulation.world.patroni import PatroniHost
 from tests.simulation.world.time import EPOCH, InlineThread, VirtualLoop
 
 LONGEST_PAUSE = 8.0
+# Their results are kept, only for speed: they depend on nothing but their arguments.
+PURE = (
+    running.canonical,
+    cluster_connection.client_hello,
+    cluster_file.interpret,
+    reading.read_certificates,
+    reading.load_certificates,
+    reading.facts,
+    reading.signed_by,
+    reading.key_matches,
+    reading.chain,
+    marker.marker_text,
+    member_refs.retired,
+    member_refs.earlier,
+)
 
 
 class Stage:
@@ -87,11 +106,7 @@ def of_etcdpilot(stage):
         install.hash_in_advance: lambda directory: None,
         v2_api.is_served: lambda connection: asyncio.sleep(0, False),
         waiting.first_answer: forbidden,
-        # Only for speed: these depend on nothing but their arguments.
-        running.canonical: lru_cache(4096)(running.canonical),
-        cluster_connection.client_hello: lru_cache(cluster_connection.client_hello),
-        cluster_file.interpret: lru_cache(cluster_file.interpret),
-        reading.read_certificates: lru_cache(512)(reading.read_certificates),
+        **{function: lru_cache(1024)(function) for function in PURE},
         # No program runs on the machine of the user.
         backups.restore_as_test: lambda *_: asyncio.sleep(
             0, SimpleNamespace(holds=True, seconds=0)
@@ -126,6 +141,9 @@ def of_others(stage):
         (time, "clock_gettime", lambda _: stage.world.seconds),
         (asking, "threading", threads),
         (fast_stream, "threading", threads),
+        (Stored, "value_of", lru_cache(1024)(Stored.value_of)),
+        (MemberUrl, "parse", staticmethod(lru_cache(1024)(MemberUrl.parse))),
+        (ipaddress, "ip_address", lru_cache(1024)(ipaddress.ip_address)),
         (secrets, "token_bytes", lambda count: stage.chance.randbytes(count)),
         (scrypt, "Scrypt", lambda **given: real_scrypt(**given | {"n": 2})),
         # A command can also be killed between two writes to its own files.
