@@ -49,6 +49,7 @@ from etcdpilot.model.state.locks import (
 from etcdpilot.observing.clock import Clock
 
 RECOVER = Command("recover quorum", again=True)
+DESTROY = Command("destroy", again=True)
 RENEW_SECONDS = 5.0
 # a change on a host may begin so long after a confirmation: half of the time until it is stale
 FRESH_SECONDS = 15.0
@@ -99,7 +100,7 @@ class ClusterLock:
 
     `names` are the members whose hosts count for a majority. Those in `leaving` are locked too, as
     far as they can be reached: what is done there is fenced like everything else. `voters` are the
-    recorded members of the cluster, `without` those whose machines are gone. `rebuild` is
+    recorded members of the cluster, `without` those whose machines are gone. `way_out` is
     suggested if most of them may be.
     """
 
@@ -114,12 +115,12 @@ class ClusterLock:
         voters: frozenset[str] = frozenset(),
         without: frozenset[str] = frozenset(),
         expires: bool = True,
-        rebuild: Command = RECOVER,
+        way_out: Command = RECOVER,
     ) -> None:
         self.names, self.all_names = names, (*names, *leaving)
         self.before: Holder | None = None  # who held it and had stopped
         self._hosts, self._clock, self._expires = hosts, clock, expires
-        self._voters, self._without, self._rebuild = voters, without, rebuild
+        self._voters, self._without, self._way_out = voters, without, way_out
         self._lock = HostLock(lock.cluster, lock.owner, self.require, controller=lock.controller)
         self._confirmed = Moment.now(clock)
         self._restarted: set[str] = set()  # hosts that have no lock any more
@@ -295,6 +296,11 @@ class ClusterLock:
         """How to go on if these machines never come back, where the cluster has no quorum without
         them."""
         gone = {*missing, *self._without}
+        if self._way_out == DESTROY:
+            return Remedy(
+                "\nIf their machines are gone for good, go on destroying the cluster without them:",
+                DESTROY.option("--gone", *sorted(gone)),
+            )
         if self._voters and not self._voters & gone:
             return Remedy(
                 f"\n{', '.join(missing)} did not join the cluster yet, and can also be removed from the cluster file.",
@@ -305,7 +311,7 @@ class ClusterLock:
             return ""
         return Remedy(
             "\nIf their machines are gone for good, rebuild the cluster without them:",
-            self._rebuild.option("--lost", *sorted(gone)),
+            self._way_out.option("--lost", *sorted(gone)),
         )
 
 
@@ -318,7 +324,7 @@ async def locked_hosts(
     *,
     voters: frozenset[str] = frozenset(),
     expires: bool = True,
-    rebuild: Command = RECOVER,
+    way_out: Command = RECOVER,
 ) -> AsyncIterator[ClusterLock]:
     """Hold the lock while the block runs, and release it however the block ends. Refused names who
     holds it.
@@ -345,7 +351,7 @@ async def locked_hosts(
         voters=voters,
         without=without,
         expires=expires,
-        rebuild=rebuild,
+        way_out=way_out,
     )
     renewing: asyncio.Task[None] | None = None
     try:

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 
-from etcdpilot.applying.locking import RECOVER, HeldLock, interrupted, locked_hosts
+from etcdpilot.applying.locking import DESTROY, RECOVER, HeldLock, interrupted, locked_hosts
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.model.advice import Command
 from etcdpilot.model.spec.abilities import LockPlace
@@ -75,9 +75,9 @@ def lock_of(
     owner = owner_line(doing, context.clock.now())
     match context.wanted.abilities.lock:
         case LockPlace.KERNEL:
-            return lock_on_hosts(context, owner, without, expires=False)
+            return lock_on_hosts(context, doing, owner, without, expires=False)
         case LockPlace.HOSTS:
-            return lock_on_hosts(context, owner, without, expires=True)
+            return lock_on_hosts(context, doing, owner, without, expires=True)
         case LockPlace.ETCD:
             from etcdpilot.workflows.key_lock import locked_cluster
 
@@ -86,7 +86,7 @@ def lock_of(
 
 
 def lock_on_hosts(
-    context: ClusterContext, owner: str, without: frozenset[str], *, expires: bool
+    context: ClusterContext, doing: str, owner: str, without: frozenset[str], *, expires: bool
 ) -> AbstractAsyncContextManager[HeldLock]:
     identity = context.state.identity()
     voters = (
@@ -95,7 +95,6 @@ def lock_on_hosts(
         else frozenset[str]()
     )
     controller = context.state.read(CONTROLLER).line(context.identity.cluster_id)
-    restore = begun(context.state)  # it refuses every other command
     return locked_hosts(
         context.hosts,
         HostLock(context.wanted.name, owner, controller=controller),
@@ -103,8 +102,16 @@ def lock_on_hosts(
         without,
         voters=voters,
         expires=expires,
-        rebuild=replace(Command.recorded(restore.verb), again=True) if restore else RECOVER,
+        way_out=way_without_hosts(context, doing),
     )
+
+
+def way_without_hosts(context: ClusterContext, doing: str) -> Command:
+    """The command that goes on without most hosts, and that no open operation refuses."""
+    if doing == "destroy" or context.state.is_being_destroyed:
+        return DESTROY
+    restore = begun(context.state)
+    return replace(Command.recorded(restore.verb), again=True) if restore else RECOVER
 
 
 def keep_findings(context: LockedContext) -> None:
