@@ -356,6 +356,8 @@ class SimulatedCluster(SimulatedMembers):
             self.dies(name)
         self.require(not any(map(self.runs, self.entries)), step)
         new, old = self.restore, self.recorded
+        for name in step.hosts:
+            self.hosts[name].enabled &= self.hosts[name].data_cluster == new.cluster_id
         for host in self.hosts.values():
             host.data_cluster = host.data_cluster or old.cluster_id
         self.entries, self.leader = [], 0

@@ -167,3 +167,17 @@ def test_doctor_advises_to_continue_an_interrupted_restore(cluster: Restoring) -
     }
     cluster.run(*advice.split()[1:], "--yes")
     require_healthy(cluster, 1)
+
+
+def test_a_repeated_recovery_keeps_what_the_old_majority_has_written_meanwhile(
+    cluster: Restoring,
+) -> None:
+    up(cluster, NEWEST)
+    with while_the_majority_is_away(cluster):
+        assert cluster.run_and_kill("before:6", "recover", "quorum", *WITHOUT).code == KILLED
+    assert "is not finished" in cluster.run("apply", "--yes", code=3).err
+    let_the_old_cluster_write(cluster)
+    said = cluster.run("recover", "quorum", *WITHOUT)
+    assert "newer writes on etcd-1 and etcd-2" in said.out + said.err
+    assert set(cluster.members()) == {"etcd-0"}
+    assert {"kept", "old"} <= set(keys(cluster))

@@ -2,6 +2,8 @@
 
 import shutil
 
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import begun
 from tests.simulation.drawing import DAYS, EDITS, FAULTS
 from tests.simulation.site import AUTH, NAMES
 from tests.simulation.variants import RELEASES
@@ -200,8 +202,19 @@ def bring_back(user, machines):
     for machine in machines:
         user.say(f"{machine.address} returns, with the data that it had")
         user.world.boot(machine)
-        if user.given_up == user.world.promises.cluster_id:
-            user.notes.add("returned too early")
+        if is_past_the_last_look(user):
+            user.world.promises.old_data.pop(machine, None)
+
+
+def is_past_the_last_look(user):
+    """The only time at which a recovery may drop the writes of a host that returns: the restored
+    data is in place, and it has recorded that the new members may have started."""
+    restore = begun(StateFolder(user.site.state))
+    if restore is None or restore.source.old_logs is not None:
+        return False
+    machines = user.world.machines.values()
+    placed = (data for each in machines for data in each.data.values() if data)
+    return any(f"{data.cluster_id:x}" == restore.cluster_id for data in placed)
 
 
 def end_faults(user, *, hosts_return):

@@ -122,14 +122,3 @@ EXCLUSIONS = (
         lambda user, problem: "state lost while paused" in user.notes and "still paused" in problem,
     ),
 )
-
-# The only ending with a broken promise.
-LOST_HOSTS_RETURN = Ending(
-    "lost-hosts-return-too-early",
-    "Hosts that the user has declared lost return before the new cluster runs. The old cluster "
-    "accepts writes again, and the recovery goes on without them.",
-    lambda user, problem: (
-        "returned too early" in user.notes
-        and problem.startswith(("Two clusters", "A recovery has lost"))
-    ),
-)

@@ -26,7 +26,7 @@ from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.model import member_refs
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.reports.survivors import LogEnd
+from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing import clock, consumers, handshake, listeners
 from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from tests.simulation import actions, advice
 from tests.simulation.commands import CHANGING, LOOKING
 from tests.simulation.drawing import simpler
-from tests.simulation.endings import EXCLUSIONS, LOST_HOSTS_RETURN, QUESTIONS
+from tests.simulation.endings import EXCLUSIONS, QUESTIONS
 from tests.simulation.health import why_unhealthy
 from tests.simulation.user import Failure, User
 
@@ -43,9 +43,7 @@ def live(site, sequence):
         settle(user, hosts_return=sequence.hosts_return)
     except Failure as failure:
         problem = str(failure)
-        allowed = (
-            (*QUESTIONS, *EXCLUSIONS) if isinstance(failure, DeadEnd) else (LOST_HOSTS_RETURN,)
-        )
+        allowed = (*QUESTIONS, *EXCLUSIONS) if isinstance(failure, DeadEnd) else ()
         ending = next((each.code for each in allowed if each.applies(user, problem)), FAILED)
     transcript = "\n".join(user.transcript).replace(str(site.root), "")
     return Run(ending, problem, transcript, user.counts)

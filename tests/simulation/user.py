@@ -4,6 +4,8 @@ import re
 import shlex
 from collections import Counter
 
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import begun
 from tests.simulation import advice, company, folder
 from tests.simulation.commands import LOOKING, STOPPING
 from tests.simulation.terminal import KILLED
@@ -30,7 +32,6 @@ class User:
         self.counts = Counter()
         self.notes = set()  # for `endings.py`: what has happened that a known defect needs
         self.export = None  # the file of the last `state export`
-        self.given_up = None  # the ID of the cluster whose hosts were last declared lost
         self.meanwhile = []  # what happens after each of the next steps, if anything
 
     def say(self, text):
@@ -79,12 +80,12 @@ class User:
         promises = self.world.promises
         promises.may_stop = name in STOPPING or self.is_expired()
         promises.is_destroyed |= name == "destroy"
-        if "--lost" in words:
-            self.given_up = promises.cluster_id
-        if name == "recover quorum":
-            promises.salvageable = (
-                0 if "--accept-data-loss" in words else self.writes_of_survivors(words)
-            )
+        if name != "recover quorum":
+            return
+        if "--accept-data-loss" in words:
+            promises.begin_recovery({})
+        elif not begun(StateFolder(self.site.state)):
+            promises.begin_recovery(dict(self.data_of_members()))
 
     def is_expired(self):
         """With expired certificates, the cluster is down for every new connection."""
@@ -92,16 +93,12 @@ class User:
         served = parsed(leader.party().certificate) if leader else ()
         return bool(served) and served[0].not_valid_after_utc.timestamp() < self.world.now
 
-    def writes_of_survivors(self, words):
-        writes = 0
+    def data_of_members(self):
         for member in self.members:
             machine = self.world.machines[member["host"]]
-            for path, data in (
-                machine.data.items() if machine.is_on and member["name"] not in words else ()
-            ):
+            for path, data in machine.data.items():
                 if data and "." not in path and data.cluster_id == self.world.promises.cluster_id:
-                    writes |= data.store.writes
-        return writes
+                    yield machine, data
 
     def snapshot(self):
         return {

@@ -8,7 +8,8 @@ import pytest
 
 from etcdpilot.hosts.wal import ENTRY, SNAPSHOT, STATE, encoded
 from etcdpilot.hosts.wal_extent import has_all_entries_after, log_end
-from etcdpilot.model.reports.survivors import LogEnd, Survivor, losses
+from etcdpilot.model.reports.survivors import Survivor, losses
+from etcdpilot.model.state.old_logs import LogEnd
 from tests.unit.test_copying_data import log_of
 from tests.unit.test_restoring import SOURCE
 

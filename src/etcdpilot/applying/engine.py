@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import Protocol
 
-from etcdpilot.model.errors import EtcdpilotError, LockLost
+from etcdpilot.model.errors import EtcdpilotError, LockLost, StalePlanError
 from etcdpilot.model.plans.events import (
     Done,
     Event,
@@ -139,7 +139,7 @@ async def execute(number: int, step: Step, context: Executor) -> AsyncIterator[E
             yield Waiting(number, step, on)
     except EtcdpilotError as error:
         context.note("failed", step, error.what)
-        yield Failed(number, step, error.what)
+        yield Failed(number, step, error.what, isinstance(error, StalePlanError))
         raise
     context.note("done", step)
     yield Done(number, step, context.clock.monotonic() - began)

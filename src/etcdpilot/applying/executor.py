@@ -84,6 +84,7 @@ from etcdpilot.model.steps.user_steps import (
     SaveRole,
     SaveUser,
 )
+from etcdpilot.state.restores import begun
 
 Work = Awaitable[None] | AsyncIterator[str]
 
@@ -115,7 +116,7 @@ class StepExecutor(StepContext):
             case EnableServices():
                 return services.enable(step, self)
             case StartMembers():
-                return services.start(step, self)
+                return self.restore_work(step) if begun(self.state) else services.start(step, self)
             case RestartMember():
                 return services.restart(step, self)
             case MoveIntoService():
@@ -213,7 +214,12 @@ class StepExecutor(StepContext):
                 assert_never(step)
 
     def restore_work(
-        self, step: PrepareData | SwitchToRestoredCluster | ActivateRestoredData | ProveRestored
+        self,
+        step: PrepareData
+        | SwitchToRestoredCluster
+        | ActivateRestoredData
+        | StartMembers
+        | ProveRestored,
     ) -> Work:
         from etcdpilot.applying import restoring
 
@@ -224,6 +230,8 @@ class StepExecutor(StepContext):
                 return restoring.switch_to_restored_cluster(step, self)
             case ActivateRestoredData():
                 return restoring.place(step, self)
+            case StartMembers():
+                return restoring.start_restored(step, self)
             case ProveRestored():
                 return restoring.prove_restored(step, self)
             case _:

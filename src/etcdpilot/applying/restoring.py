@@ -6,7 +6,7 @@ The source and the new identity are recorded in the state directory before the f
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -14,12 +14,22 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
-from etcdpilot.applying.services import leaders, stop_leader_last
+from etcdpilot.applying.old_members import (
+    Hosts,
+    look_again,
+    refuse_strays,
+    require_gone,
+    require_no_newer_writes,
+    require_no_quorum,
+    require_none_returned,
+    require_silence,
+    with_old_data,
+)
+from etcdpilot.applying.services import leaders, start, stop_leader_last
 from etcdpilot.applying.waits import answers
 from etcdpilot.backups.comparing import hash_of_member
 from etcdpilot.files.writing import writing
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.raising import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
@@ -35,7 +45,9 @@ from etcdpilot.model.steps.restore_steps import (
     ProveRestored,
     SwitchToRestoredCluster,
 )
+from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.observing.members import ask
+from etcdpilot.observing.recorded_state import former_ids
 from etcdpilot.state.restores import (
     delete_copies,
     last_restore,
@@ -97,48 +109,56 @@ async def prepare_on(name: str, restore: Restore, mark: str, context: StepContex
 
 
 async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: StepContext) -> None:
-    """Stop the old members, the leader last, then replace the recorded identity."""
+    """Stop the old members for good, the leader last, then replace the recorded identity."""
     restore = record(context)
-    await require_gone(
-        tuple(name for name in restore.lost if name not in step.stopping), restore, context
-    )
+    await require_no_quorum(restore, context)
+    left_out = set(restore.lost) - set(step.stopping)
+    if listening := left_out & await context.connection.listening():
+        hosts = await look_again(restore, context)
+        require_none_returned(with_old_data(hosts, restore, context), step.stopping)
+        refuse_strays(listening, restore)
     await stop_leader_last(step.stopping, context)
     await require_gone(step.stopping, restore, context)
+    hosts = await look_again(restore, context)
+    old = with_old_data(hosts, restore, context)
+    require_none_returned(old)
+    await disable(dict.fromkeys((*step.hosts, *old)), hosts, restore, context)
     await require_silence(restore, context)
+    await require_no_newer_writes(hosts, restore, context)
     identity = context.state.identity()
     if identity is not None and identity.formed and identity.token != restore.token:
         note_former(context.state, identity, context.clock.now().isoformat())
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
+    context.connection.former_ids = former_ids(context.state)
 
 
-async def require_gone(names: tuple[str, ...], restore: Restore, context: StepContext) -> None:
-    """Refused if a member that was stopped, or counts as lost, still listens."""
-    listening = await context.connection.listening()
-    refuse_strays({name for name in names if name in listening}, restore)
-
-
-async def require_silence(restore: Restore, context: StepContext) -> None:
-    """Refused if a member of the old cluster still answers."""
-    observed = await ask(context.connection)
-    strays = {
+async def disable(
+    names: Iterable[str], hosts: Hosts, restore: Restore, context: StepContext
+) -> None:
+    """A reboot must neither bring back an old member, nor start a restored one too early."""
+    enabled = (
         name
-        for name, status in observed.statuses
-        if isinstance(status, Known) and as_hex(status.value.cluster_id) != restore.cluster_id
-    }
-    refuse_strays(strays | {each.name for each in observed.returned}, restore)
+        for name in names
+        if name in hosts
+        and hosts[name].is_enabled
+        and hosts[name].data.cluster_id != restore.cluster_id
+    )
+    if context.wanted.abilities.starts_at_boot:
+        await gather_all(*(context.driver(name).stop(stay_down=True) for name in enabled))
 
 
-def refuse_strays(names: set[str], restore: Restore) -> None:
-    if names:
-        raise Refused(
-            f"These old members still run: {', '.join(sorted(names))}. No data was replaced, but the other members "
-            "may already be stopped.",
-            why="All old members must be stopped, because they could join the restored cluster or continue next to it.",
-            remedy=Remedy(
-                "Stop them on their hosts, then continue:", Command.recorded(restore.verb)
-            ),
-        )
+async def start_restored(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
+    """The last look at the old members, and the point of no return."""
+    restore = record(context)
+    hosts = await look_again(restore, context)
+    require_none_returned(with_old_data(hosts, restore, context))
+    await require_silence(restore, context)
+    await require_no_newer_writes(hosts, restore, context)
+    if restore.source.old_logs is not None:
+        note_restore(context.state, restore.with_logs(None))
+    async for on in start(step, context):
+        yield on
 
 
 async def place(step: ActivateRestoredData, context: StepContext) -> None:

@@ -268,8 +268,10 @@ class ProgressPrinter:
             case Done(number, step, seconds):
                 took = f"  {seconds:.1f} s" if seconds >= NOTICEABLE_SECONDS else ""
                 self.line(marked(True, self.name_of(number, step) + took))
-            case Failed(number, step, _):
+            case Failed(number, step, why, needs_new_plan):
                 self.line(marked(False, self.name_of(number, step)))
+                if needs_new_plan:
+                    click.echo(clean(f"  {why}"))
             case PlanBecameStale(number, step, relied_on, observed):
                 self.line(marked(False, self.name_of(number, step)))
                 click.echo(

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class ClusterHosts:
-    """Hosts by the name of their member. A connection that failed is not tried again."""
+    """Hosts by the name of their member. A failed connection is only tried again on request."""
 
     def __init__(self, wanted: ClusterSpec, connect: Connect) -> None:
         self.wanted, self._connect = wanted, connect
@@ -33,6 +33,11 @@ class ClusterHosts:
         if name not in self._hosts:
             self._hosts[name] = asyncio.ensure_future(self._connect(self.wanted.machine(name)))
         return await asyncio.shield(self._hosts[name])
+
+    def try_again(self, name: str) -> None:
+        """Forget that the connection has failed: the host may be back."""
+        if name in self.not_reached:
+            del self._hosts[name]
 
     async def ssh(self, name: str) -> SshHost:
         """For platforms with the ability `uses_ssh`."""

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from etcdpilot.hosts.wal import ENTRY, number, numbers_and_texts, read_log, records
-from etcdpilot.model.reports.survivors import LogEnd
+from etcdpilot.model.state.old_logs import LogEnd
 
 SECTOR = 512
 # A record begins with its type and the tag of its checksum.

@@ -104,9 +104,11 @@ def begun(state: StateFolder) -> Restore | None:
     """A restore that has stopped the old cluster, while the new one does not answer yet; or None.
 
     An unfinished restore that has stopped nothing does not count: the old cluster may have gone on
-    for months.
+    for months. A recovery that begins again with newer data does, before it has switched again.
     """
     restore, identity = unfinished(state), state.identity()
-    if restore is None or restore.started or identity is None or identity.token != restore.token:
+    if restore is None or restore.started or identity is None:
         return None
-    return restore
+    logs = restore.source.old_logs
+    has_ended_old = logs is not None and logs.cluster_id != identity.cluster_id
+    return restore if identity.token == restore.token or has_ended_old else None

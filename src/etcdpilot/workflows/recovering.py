@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 import shutil
 import signal
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import Survivor, losses, most_advanced
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.old_logs import OldLogs
 from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.restoring import (
     DEFAULT_QUOTA,
@@ -34,6 +36,7 @@ from etcdpilot.observing.restoring import Terms, judged_source, known_clusters, 
 from etcdpilot.planning.commands.recovering import (
     find_survivors,
     left_out_with_data,
+    old_members,
     quorum_refusals,
 )
 from etcdpilot.planning.commands.restoring import restore_plan
@@ -88,7 +91,10 @@ async def settle_above_all_revisions(
     return settle(
         context,
         replace(
-            again, accepted_loss=before.accepted_loss, auth_was_enabled=before.auth_was_enabled
+            again,
+            accepted_loss=before.accepted_loss,
+            auth_was_enabled=before.auth_was_enabled,
+            old_logs=before.old_logs,
         ),
         options,
     )
@@ -161,6 +167,8 @@ def settle(
         cluster, ids = identity_of(members, before.token)
         if (cluster, ids) == (before.cluster_id, before.member_ids):
             moved = replace(before.source, path=source.path, name=source.name)
+            if source.old_logs is not None:
+                moved = replace(moved, old_logs=source.old_logs, accepted_loss=source.accepted_loss)
             return replace(before, source=moved)
     token = f"{context.wanted.name}-{secrets.token_hex(16)}"
     cluster, ids = identity_of(members, token)
@@ -211,13 +219,27 @@ async def has_quorum(context: ClusterContext) -> bool:
     return inputs.observed.membership.quorum.holds
 
 
-async def look_for_survivors(context: ClusterContext, options: RestoreOptions) -> SurvivorCollector:
-    """The members whose data can be used. Refused if the cluster has a quorum, or can get it
-    back."""
+async def look_for_survivors(
+    context: ClusterContext, options: RestoreOptions, earlier: OldLogs | None = None
+) -> SurvivorCollector:
+    """The members whose data can be used. Refused if the cluster has a quorum, or can get it back.
+
+    `earlier`: of a recovery that begins again. A member whose log has gone on is not lost.
+    """
     inputs = await looking.look(context, remember(context.state, context.identity))
-    if refusals := tuple(quorum_refusals(inputs, options.lost)):
+    ahead = (
+        {name for name, _ in earlier.ahead if name in inputs.observed.reachable}
+        if earlier
+        else set()
+    )
+    lost = tuple(name for name in options.lost if name not in ahead)
+    old_id = earlier.cluster_id if earlier else inputs.recorded.cluster_id
+    if old_id != inputs.recorded.cluster_id:
+        found = old_members(inputs, old_id, lost)
+    elif refusals := tuple(quorum_refusals(inputs, lost)):
         raise refusals[0].error
-    found = find_survivors(inputs, options.lost)
+    else:
+        found = find_survivors(inputs, lost)
     return SurvivorCollector(
         found.running,
         found.stopped,
@@ -227,7 +249,7 @@ async def look_for_survivors(context: ClusterContext, options: RestoreOptions) -
         context.state,
         context.clock,
         recorded_floor(context, raises=not options.keep_revisions),
-        left_out_with_data(inputs, options.lost),
+        left_out_with_data(inputs, old_id, lost),
     )
 
 
@@ -252,13 +274,22 @@ def chosen_of(gathering: SurvivorCollector, named: str | None) -> Survivor:
 
 
 def accepted_loss(
-    gathering: SurvivorCollector, chosen: Survivor, named: str | None, options: RestoreOptions
+    gathering: SurvivorCollector,
+    chosen: Survivor,
+    named: str | None,
+    options: RestoreOptions,
+    newer: Collection[str] = (),
 ) -> tuple[str, ...]:
     """What the logs of the survivors hold, and the chosen data does not. Refused unless the user
     has accepted that. Whoever names a member has decided against the logs of the others. Of a
-    member that is left out as damaged, only the entries that were found count."""
+    member that is left out as damaged, only the entries that were found count. The logs of
+    `newer` always count: they have gone on since the user has decided."""
     ahead = {name: log for name, log in gathering.logs_left_out.items() if log.goes_beyond(chosen)}
-    logs = {name: log for name, log in (gathering.logs | ahead).items() if named in (None, name)}
+    logs = {
+        name: log
+        for name, log in (gathering.logs | ahead).items()
+        if named in (None, name) or name in newer
+    }
     lost = tuple(losses(chosen, logs))
     if not lost or options.accept_data_loss:
         return lost
@@ -266,13 +297,19 @@ def accepted_loss(
     if ahead and not named:
         newest = max(ahead, key=lambda name: (ahead[name].term, ahead[name].index))
         swapped = tuple(chosen.name if name == newest else name for name in options.lost)
+        others = tuple(name for name in options.lost if name != newest)
         remedy = Remedy(
             f"To try the data of {newest} instead, leave out {chosen.name}. If that data cannot be used, nothing is "
             f"changed:",
             command_of(replace(options, lost=swapped), None),
+            f"If {newest} is back and its data is intact, leave out neither of them:",
+            command_of(replace(options, lost=others), None),
         )
+    if named and newer:
+        remedy = Remedy("To use the newest data instead:", command_of(options, None))
     raise Refused(
-        "The recovery would lose writes that may have been acknowledged. Nothing was changed.",
+        "The recovery would lose writes that may have been acknowledged."
+        + ("" if newer else " Nothing was changed."),
         why="\n".join(lost),
         remedy=Remedy(
             remedy,

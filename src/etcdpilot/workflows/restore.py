@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -97,21 +97,30 @@ class QuorumRecovery:
     report: Callable[[str], None]
     show: Callable[[list[Survivor], Survivor, list[str]], None]
     gathering: SurvivorCollector | None = None
-    source: RestoreSource | None = None
     restore: Restore | None = None
-    agreed: bool = field(default=False)
+    needs_copies: bool = False
 
     @property
     def change(self) -> Change:
         return change_of(self.options, self.plan, self.record)
 
     async def plan(self, context: ClusterContext) -> Plan:
-        if self.source is None and not await self.continues(context):
-            await self.collect(context)
-        self.restore = await recovering.settle_above_all_revisions(
-            context, self.source, self.options
-        )
+        """Also called if the cluster has changed during the steps. Until the switch, each plan
+        begins with the question whether a recovery is still needed."""
+        source = None
+        if overtaken := self.overtaken(context.state):
+            source = await self.collect(context, overtaken)
+        elif not await self.continues(context):
+            source = await self.collect(context, None)
+        self.restore = await recovering.settle_above_all_revisions(context, source, self.options)
         return await recovering.plan(context, self.restore)
+
+    def overtaken(self, state: StateFolder) -> RestoreSource | None:
+        """The data of this recovery, if a step has found newer writes. What an earlier command has
+        found before its switch does not count: the old cluster may have gone on for months."""
+        before = unfinished(state) if self.restore else begun(state)
+        logs = before.source.old_logs if before else None
+        return before.source if before and logs and logs.ahead else None
 
     async def continues(self, context: ClusterContext) -> bool:
         """Whether an interrupted recovery goes on, instead of a new one with the present data."""
@@ -120,23 +129,33 @@ class QuorumRecovery:
             return await recovering.has_quorum(context)  # then only its last check is left
         return begun(context.state) is not None
 
-    async def collect(self, context: ClusterContext) -> None:
-        self.gathering = await recovering.look_for_survivors(context, self.options)
+    async def collect(
+        self, context: ClusterContext, earlier: RestoreSource | None
+    ) -> RestoreSource:
+        logs = earlier.old_logs if earlier else None
+        self.needs_copies = begun(context.state) is not None
+        self.gathering = await recovering.look_for_survivors(context, self.options, logs)
         async for doing in self.gathering.gather():
             self.report(doing)
+        if earlier is not None:
+            self.gathering.include(earlier)
         chosen = recovering.chosen_of(self.gathering, self.member)
         self.show(self.gathering.found, chosen, self.gathering.failed)
-        lost = recovering.accepted_loss(self.gathering, chosen, self.member, self.options)
-        self.source = replace(chosen.source, accepted_loss=lost)
+        newer = dict(logs.ahead) if logs else {}
+        lost = recovering.accepted_loss(self.gathering, chosen, self.member, self.options, newer)
+        old_id = logs.cluster_id if logs else context.identity.cluster_id
+        return replace(
+            chosen.source, accepted_loss=lost, old_logs=self.gathering.old_logs(old_id, chosen)
+        )
 
     def record(self, context: LockedContext) -> None:
         assert self.restore is not None
-        self.agreed = True
+        self.needs_copies = True
         note_restore(context.state, self.restore)
 
     def discard_copies(self) -> None:
-        """Called if the user declines: deletes the copies of the members' data."""
-        if self.gathering is not None and not self.agreed:
+        """Deletes the copies of the members' data if the recovery was declined or called off."""
+        if self.gathering is not None and not self.needs_copies:
             self.gathering.discard()
 
 

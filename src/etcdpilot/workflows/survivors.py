@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -18,6 +18,7 @@ from etcdpilot.backups.catalogue import manifest_path
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import save_to_store
 from etcdpilot.drivers.choosing import driver_of
+from etcdpilot.drivers.interface import Driver
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.wal_extent import log_end
@@ -25,10 +26,12 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, SpecError
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.model.reports.survivors import LogEnd, Survivor, most_advanced
+from etcdpilot.model.reports.survivors import Survivor, most_advanced
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.old_logs import LogEnd, OldLogs
 from etcdpilot.model.state.restoring import RestoreSource
 from etcdpilot.observing.clock import Clock
+from etcdpilot.observing.data_copies import copy_of_data, end_of_log
 from etcdpilot.observing.restoring import Terms, judge
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import recovery_folder
@@ -84,9 +87,28 @@ class SurvivorCollector:
         for name in self.left_out:
             yield f"reading the log of {name}, which is left out"
             try:
-                self.logs_left_out[name] = await self.log_of(name)
+                self.logs_left_out[name] = await end_of_log(
+                    self.driver(name), recovery_folder(self.state) / name
+                )
             except EtcdpilotError as error:
                 yield f"the log of {name} cannot be read: {error.what}"
+
+    def include(self, earlier: RestoreSource) -> None:
+        """When a recovery begins again: the logs that were ahead count even if they cannot be read
+        any more, and the earlier data remains a choice if its member has none now."""
+        logs = earlier.old_logs
+        assert logs is not None
+        for name, log in logs.ahead:
+            if name in self.logs and log.goes_beyond(self.logs[name]):
+                self.logs[name] = log
+        if logs.member not in self.logs and Path(earlier.path).exists():
+            self.found.append(
+                Survivor(logs.member, False, logs.used.term, logs.used.index, earlier)
+            )
+
+    def old_logs(self, cluster_id: str, chosen: Survivor) -> OldLogs:
+        seen = ((name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index)
+        return OldLogs(cluster_id, chosen.name, LogEnd(chosen.term, chosen.index), tuple(seen))
 
     def discard(self) -> None:
         """Delete the copies. The data of the members is not changed."""
@@ -106,24 +128,12 @@ class SurvivorCollector:
         path = self.state.backups / saved.manifest.snapshot_name
         return await self.survivor(name, path, (0, 0), note)
 
-    @asynccontextmanager
-    async def copy_of(self, name: str) -> AsyncIterator[Path]:
-        """A temporary copy of the member's data directory."""
-        folder = recovery_folder(self.state) / name
-        shutil.rmtree(folder, ignore_errors=True)
-        try:
-            await driver_of(self.wanted, name, self.hosts).copy_data(folder / "data")
-            yield folder / "data"
-        finally:
-            await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
-
-    async def log_of(self, name: str) -> LogEnd:
-        async with self.copy_of(name) as data:
-            return await asyncio.to_thread(log_end, data / "member" / "wal")
+    def driver(self, name: str) -> Driver:
+        return driver_of(self.wanted, name, self.hosts)
 
     async def from_copy(self, name: str) -> Survivor:
         snapshot = recovery_folder(self.state) / f"{name}.db"
-        async with self.copy_of(name) as data:
+        async with copy_of_data(self.driver(name), recovery_folder(self.state) / name) as data:
             log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
             if not (data / "member" / "snap" / "db").exists():
                 raise ClusterFailed(

@@ -7,7 +7,8 @@ class Promises:
         self.clusters = []  # the IDs of all that have had a leader, the newest last
         self.writes = 0
         self.acknowledged = 0  # a bit for each write that must not be lost
-        self.salvageable = 0  # the writes that a recovery must keep
+        self.salvageable = 0  # the writes that the survivors had when a recovery began
+        self.old_data = {}  # by machine, also of lost ones, unless they return after the last look
         self.is_destroyed = False  # the next cluster may be empty
         self.may_stop = False  # the running command has announced an outage
 
@@ -21,14 +22,24 @@ class Promises:
         self.acknowledged |= 1 << self.writes
         return 1 << self.writes
 
+    def begin_recovery(self, old_data):
+        self.salvageable, self.old_data = 0, old_data
+        self.salvageable = self.to_recover
+
+    @property
+    def to_recover(self):
+        """The acknowledged writes that the survivors had, and those on any host that is on now."""
+        writes = self.salvageable
+        for machine, data in self.old_data.items():
+            if machine.is_on and data in machine.data.values():
+                writes |= data.store.writes
+        return writes & self.acknowledged
+
     def check_leader(self, leader):
         data = leader.data
         if data.cluster_id not in self.clusters:
             self.clusters.append(data.cluster_id)
-            if (
-                data.source == "survivor"
-                and self.salvageable & self.acknowledged & ~data.store.writes
-            ):
+            if data.source == "survivor" and self.to_recover & ~data.store.writes:
                 self.broken.append("A recovery has lost acknowledged writes that a survivor had.")
             if data.source or self.is_destroyed:
                 self.acknowledged, self.is_destroyed = data.store.writes, False

@@ -41,6 +41,7 @@ class Failed:
     number: int
     step: Step
     why: str
+    needs_new_plan: bool = False  # the step has found that the cluster has changed
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restoring import RestoreSource
 
 
@@ -21,21 +22,6 @@ class Survivor:
     index: int
     source: RestoreSource
     note: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class LogEnd:
-    """The last entry in a member's log. Not `is_certain` if the end of the log cannot be read."""
-
-    term: int = 0
-    index: int = 0
-    is_certain: bool = False
-
-    def goes_beyond(self, survivor: Survivor) -> bool:
-        """Whether the log has entries that may be acknowledged, and that this data lacks."""
-        if self.term and survivor.term:
-            return (self.term, self.index) > (survivor.term, survivor.index)
-        return self.index > survivor.index
 
 
 def losses(chosen: Survivor, logs: Mapping[str, LogEnd]) -> Iterator[str]:

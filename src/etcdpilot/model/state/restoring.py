@@ -16,6 +16,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.users import AuthObservation, AuthSpec
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
+from etcdpilot.model.state.old_logs import OldLogs
 
 V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
 V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. Back up the v2 keys separately."
@@ -97,6 +98,7 @@ class RestoreSource:
     accepted_loss: tuple[str, ...] = ()  # what it lacks of the logs of survivors, in sentences
     auth: AuthObservation | None = None  # None in the records of earlier releases
     auth_was_enabled: bool = False  # in the cluster that it replaces, if that is known
+    old_logs: OldLogs | None = None  # of a recovery, until it starts the new cluster
 
     def differences_from(self, wanted: AuthSpec | None) -> AuthDifferences | None:
         """Except for passwords, of which a snapshot has only hashes."""
@@ -141,6 +143,9 @@ class Restore:
 
     def is_of(self, sha256: str) -> bool:
         return self.source.sha256 == sha256
+
+    def with_logs(self, logs: OldLogs | None) -> Restore:
+        return replace(self, source=replace(self.source, old_logs=logs))
 
     def moved_on(self, *, done: bool = False) -> Restore:
         return replace(self, started=True, done=done)

@@ -42,29 +42,45 @@ def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
     return Survivors(running, stopped)
 
 
-def left_out_with_data(inputs: PlanningInput, lost: tuple[str, ...]) -> tuple[str, ...]:
+def old_members(inputs: PlanningInput, cluster_id: str, lost: tuple[str, ...]) -> Survivors:
+    """After a recovery has switched to the new identity: those that still have the old data."""
+    hosts = inputs.observed.reachable
+    names = [name for name in with_data(inputs, cluster_id) if name not in lost]
+    return Survivors(
+        tuple(name for name in names if hosts[name].runs),
+        tuple(name for name in names if not hosts[name].runs),
+    )
+
+
+def left_out_with_data(
+    inputs: PlanningInput, cluster_id: str, lost: tuple[str, ...]
+) -> tuple[str, ...]:
     """Members that were declared lost, although their hosts answer and have data of this cluster.
     A member with a damaged database can still have the only log with the last writes."""
-    return tuple(
-        name
-        for name, host in inputs.observed.reachable.items()
-        if name in lost
-        and host.data.has_member
-        and host.data.cluster_id == inputs.recorded.cluster_id
+    return tuple(name for name in with_data(inputs, cluster_id) if name in lost)
+
+
+def with_data(inputs: PlanningInput, cluster_id: str) -> Iterator[str]:
+    for name, host in inputs.observed.reachable.items():
+        if host.data.has_member and host.data.cluster_id == cluster_id:
+            yield name
+
+
+def nothing_to_recover(inputs: PlanningInput) -> Refusal:
+    now = inputs.observed.membership.quorum
+    return Refusal(
+        f"{inputs.wanted.name} has quorum, so there is nothing to recover.",
+        f"{now.answering} of {now.voters} voters answer, {now.needed} are needed.",
+        Remedy("To start or replace members that are down:", Command("apply")),
+        "I2",
     )
 
 
 def quorum_refusals(inputs: PlanningInput, lost: tuple[str, ...]) -> Iterator[Refusal]:
     """Refused if the cluster has a quorum or may get it back, or if no member has data."""
     observed = inputs.observed
-    now = observed.membership.quorum
-    if now.holds:
-        yield Refusal(
-            f"{inputs.wanted.name} has quorum, so there is nothing to recover.",
-            f"{now.answering} of {now.voters} voters answer, {now.needed} are needed.",
-            Remedy("To start or replace members that are down:", Command("apply")),
-            "I2",
-        )
+    if observed.membership.quorum.holds:
+        yield nothing_to_recover(inputs)
         return
     gone = dict.fromkeys((*lost, *observed.unreachable))
     recover = Command("recover quorum", again=True).option("--lost", *gone)

@@ -4,6 +4,20 @@ The new data is prepared next to the old data while the old cluster runs, becaus
 disk may be full, or a connection may end. Then all members stop together, since old and restored
 members must not mix. The new identity is written to every host, so that old data cannot start any
 more. Then the old data is renamed, and the new members start together.
+
+Members that were declared lost may return at any time, and give the old cluster a quorum. The
+invariant: when the new cluster starts, no old member that can be reached runs, and the data of a
+recovery has all writes in their logs, unless the user has accepted the loss.
+
+- The old members are disabled as they stop, and the new ones are enabled after their start. So no
+  reboot starts one in between, and the logs of the stopped members are final.
+- All hosts, also the lost ones, are looked at after the stop, and again right before the start. An
+  old member that runs, or a log that goes beyond the data, leads to a new plan.
+- Until the switch, that plan calls a recovery off if the old cluster can go on. Otherwise it stops
+  all old members, and takes the newest data again.
+
+The start is the point of no return, because both clusters may have acknowledged writes afterwards.
+Nothing can be known of a majority that returns later, or that this machine cannot reach.
 """
 
 from __future__ import annotations
@@ -44,7 +58,9 @@ from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.given import given_refusals
 from etcdpilot.planning.checks.learners import upgrade_first
+from etcdpilot.planning.commands.recovering import nothing_to_recover
 from etcdpilot.planning.converge.members import is_used_again, needs_binary
+from etcdpilot.planning.converge.returned import returned_warnings, set_aside_steps
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
 
@@ -122,7 +138,8 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
     restore, observed = inputs.restore, inputs.observed
     if restore.started and inputs.begun:
         # The cluster is in use again. `apply` may have added members, and all have newer data.
-        yield from starting(inputs)
+        yield from set_aside_steps(inputs)
+        yield from starting(inputs, ())
         return
     unplaced = tuple(name for name in restore.members if not inputs.has_restored_data(name))
     stopping = tuple(
@@ -155,14 +172,11 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
             yield set_aside(inputs.wanted, name, inputs.because)
     if unplaced:
         yield ActivateRestoredData(unplaced)
-    yield from starting(inputs)
+    yield from starting(inputs, unplaced)
 
 
-def starting(inputs: RestoreInput) -> Iterator[Step]:
+def starting(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Step]:
     restore, observed = inputs.restore, inputs.observed
-    disabled = tuple(name for name in restore.members if not observed.reachable[name].is_enabled)
-    if disabled and inputs.wanted.abilities.starts_at_boot:
-        yield EnableServices(disabled)
     silent = tuple(
         name
         for name in restore.members
@@ -171,6 +185,13 @@ def starting(inputs: RestoreInput) -> Iterator[Step]:
     )
     if silent:
         yield StartMembers(silent)
+    disabled = tuple(
+        name
+        for name in restore.members
+        if name in unplaced or not observed.reachable[name].is_enabled
+    )
+    if disabled and inputs.wanted.abilities.starts_at_boot:
+        yield EnableServices(disabled)
     yield ProveRestored(restore.members, restore.source.name)
 
 
@@ -197,10 +218,30 @@ def changed_files(unplaced: tuple[str, ...], inputs: RestoreInput) -> Files:
 
 
 def refused(inputs: RestoreInput) -> Iterator[Refusal]:
+    yield from outdated_recovery_refusals(inputs)
     yield from running_member_refusals(inputs)
     yield from data_of_others(inputs)
     yield from snapshot_refusals(inputs)
     yield from given_refusals(inputs)
+
+
+def outdated_recovery_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
+    """The old cluster has gone on since a recovery took its data."""
+    restore, logs = inputs.restore, inputs.restore.source.old_logs
+    if logs is None:
+        return
+    if logs.cluster_id == inputs.recorded.cluster_id and inputs.observed.membership.quorum.holds:
+        yield nothing_to_recover(inputs)
+    elif logs.ahead:
+        yield Refusal(
+            f"There are newer writes on {listed(tuple(dict(logs.ahead)))} than in {restore.source.name}.",
+            "The interrupted recovery would lose them.",
+            Remedy(
+                "Recover from the newest data:",
+                Command.recorded(restore.verb).option("--lost", *restore.lost),
+            ),
+            "I2",
+        )
 
 
 def running_member_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
@@ -297,6 +338,8 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
             + Command("member replace {} HOST", restore.lost[0])
         )
     yield from source.accepted_loss
+    if inputs.begun and source.old_logs is None:
+        yield from returned_warnings(inputs)
     yield from auth_warnings(inputs)
     yield from earlier_host_warnings(inputs.wanted)
     if not restore.bump:

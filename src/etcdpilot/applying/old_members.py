@@ -1,0 +1,140 @@
+"""Makes sure that the old cluster has ended before a restored one takes its place.
+
+`planning/commands/restoring.py` says when this is done, and why that is enough.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, StalePlanError
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.state.restoring import Restore
+from etcdpilot.observing.data_copies import end_of_log
+from etcdpilot.observing.members import ask
+from etcdpilot.state.restores import note_restore, recovery_folder
+
+if TYPE_CHECKING:
+    from etcdpilot.applying.context import StepContext
+
+Hosts = dict[str, HostObservation]
+# For the host of a lost member. Most are gone for good, and waiting prolongs the outage.
+LOGIN_SECONDS = 5.0
+
+
+async def look_again(restore: Restore, context: StepContext) -> Hosts:
+    """All hosts that answer now, also those of lost members that did not answer before."""
+
+    async def at(name: str) -> HostObservation | None:
+        context.hosts.try_again(name)
+        if name not in restore.lost:
+            return await context.driver(name).inspect()
+        try:
+            await asyncio.wait_for(context.hosts.host(name), LOGIN_SECONDS)
+            return await context.driver(name).inspect()
+        except (HostFailed, TimeoutError):
+            return None
+
+    names = [each.name for each in (*context.wanted.members, *context.wanted.former)]
+    hosts = await gather_all(*map(at, names))
+    return {name: host for name, host in zip(names, hosts, strict=True) if host is not None}
+
+
+def with_old_data(hosts: Hosts, restore: Restore, context: StepContext) -> Hosts:
+    old_ids = {context.recorded.cluster_id, *context.connection.former_ids} - {restore.cluster_id}
+    return {
+        name: host
+        for name, host in hosts.items()
+        if host.data.has_member and host.data.cluster_id in old_ids
+    }
+
+
+def require_none_returned(old: Hosts, stopping: Collection[str] = ()) -> None:
+    """StalePlanError if an old member runs that the plan does not stop."""
+    if back := tuple(name for name, host in old.items() if host.is_up and name not in stopping):
+        raise outdated(f"The old etcd runs again on {listed(back)}.")
+
+
+async def require_no_quorum(restore: Restore, context: StepContext) -> None:
+    """Before a recovery stops the survivors."""
+    logs = restore.source.old_logs
+    is_old = logs is not None and logs.cluster_id == context.recorded.cluster_id
+    if is_old and (await context.membership()).quorum.holds:
+        raise outdated(f"{context.wanted.name} has quorum again.")
+
+
+async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepContext) -> None:
+    """StalePlanError if the log of an old member goes beyond the data of a recovery. That is
+    recorded, so that the next plan takes the data again. The old members must be stopped."""
+    logs = restore.source.old_logs
+    if logs is None or any(may_have_run(host, restore) for host in hosts.values()):
+        return
+    ahead: dict[str, LogEnd] = {}
+    for name, host in hosts.items():
+        if not host.data.has_member or host.data.cluster_id != logs.cluster_id:
+            continue
+        try:
+            log = await end_of_log(context.driver(name), recovery_folder(context.state) / name)
+        except EtcdpilotError:
+            if name in dict(logs.seen):
+                raise
+            continue  # the user has left it out, or has accepted that it cannot be read
+        if logs.is_overtaken_by(log):
+            ahead[name] = log
+    if ahead:
+        note_restore(context.state, restore.with_logs(replace(logs, ahead=tuple(ahead.items()))))
+        raise outdated(
+            f"There are newer writes on {listed(tuple(ahead))} than in {restore.source.name}."
+        )
+
+
+def may_have_run(host: HostObservation, restore: Restore) -> bool:
+    """Somebody else has started the restored member, which may have acknowledged writes too."""
+    return host.data.cluster_id == restore.cluster_id and (host.is_up or host.is_enabled)
+
+
+def outdated(what: str) -> StalePlanError:
+    return StalePlanError(
+        what,
+        why="The restored cluster was not started.",
+        remedy="Run the same command again. It makes a new plan from the current state.",
+    )
+
+
+async def require_gone(names: Collection[str], restore: Restore, context: StepContext) -> None:
+    """Refused if a member that was stopped, or counts as lost, still listens."""
+    listening = await context.connection.listening()
+    refuse_strays({name for name in names if name in listening}, restore)
+
+
+async def require_silence(restore: Restore, context: StepContext) -> None:
+    """Refused if a member of the old cluster still answers."""
+    observed = await ask(context.connection)
+    strays = {
+        name
+        for name, status in observed.statuses
+        if isinstance(status, Known) and as_hex(status.value.cluster_id) != restore.cluster_id
+    }
+    refuse_strays(strays | {each.name for each in observed.returned}, restore)
+
+
+def refuse_strays(names: set[str], restore: Restore) -> None:
+    if names:
+        raise Refused(
+            f"These old members still run: {', '.join(sorted(names))}. The restored cluster was not started, but the "
+            "other members may already be stopped.",
+            why="All old members must be stopped, because they could join the restored cluster or continue next to it.",
+            remedy=Remedy(
+                "Stop them on their hosts, then continue:",
+                Command.recorded(restore.verb).option("--lost", *restore.lost),
+            ),
+        )

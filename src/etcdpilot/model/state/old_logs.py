@@ -1,0 +1,44 @@
+"""How far the logs of the old cluster went when a recovery took its data."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from etcdpilot.libs.values import dataclass
+
+
+class LogPosition(Protocol):
+    @property
+    def term(self) -> int: ...
+
+    @property
+    def index(self) -> int: ...
+
+
+@dataclass(frozen=True, slots=True)
+class LogEnd:
+    """The last entry in a member's log. Not `is_certain` if the end of the log cannot be read."""
+
+    term: int = 0
+    index: int = 0
+    is_certain: bool = False
+
+    def goes_beyond(self, data: LogPosition) -> bool:
+        """Whether the log has entries that may be acknowledged, and that this data lacks."""
+        if self.term and data.term:
+            return (self.term, self.index) > (data.term, data.index)
+        return self.index > data.index
+
+
+@dataclass(frozen=True, slots=True)
+class OldLogs:
+    """The data of a recovery is up to date while no log goes beyond all of `seen`."""
+
+    cluster_id: str  # hex, of the old cluster
+    member: str  # whose data is used
+    used: LogEnd  # the end of that data
+    seen: tuple[tuple[str, LogEnd], ...]  # by member, all logs that could be read
+    ahead: tuple[tuple[str, LogEnd], ...] = ()  # those that went further at a later look
+
+    def is_overtaken_by(self, log: LogEnd) -> bool:
+        return all(log.goes_beyond(each) for each in (self.used, *dict(self.seen).values()))
