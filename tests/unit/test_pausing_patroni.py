@@ -4,7 +4,10 @@ a file. `tests/local/test_consumers.py` uses the real one."""
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections.abc import AsyncIterator
+from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -14,10 +17,14 @@ import pytest
 from etcdpilot.applying import failover
 from etcdpilot.hosts import quoting
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.consumers import ConsumerSpec, Program
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
+from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.logins import HostKeys, Ssh
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.rendering.failover_note import is_noted_as_paused, note_file
 from etcdpilot.state.paused import paused_programs
 from tests.states import writing
 
@@ -36,6 +43,8 @@ pause) [ ! -e "$HERE/broken" ] || { echo 'Failed: status code=401'; exit; }; ech
 resume) echo 'ttl: 30' >"$HERE/config" ;;
 esac""",
 }
+SYSTEM_TOOLS = "base64 cat chmod chown date dd dirname env grep mkdir mv pwd rm rmdir sed sha256sum stat sync wc"
+RECORDED = RecordedState("token", "c1", (), formed=True)
 PATRONI = ConsumerSpec(
     "db",
     Program.PATRONI,
@@ -44,7 +53,7 @@ PATRONI = ConsumerSpec(
     "patroni",
     "/p.yml",
     "",
-    "/tls",
+    "",
     check="true",
 )
 
@@ -58,12 +67,15 @@ class Machine:
             (folder / name).parent.mkdir(exist_ok=True)
             (folder / name).write_text(f"#!/bin/sh\n{text}\n")
             (folder / name).chmod(0o755)
-        for name in ("cat", "date", "grep", "sed"):
-            (folder / name).symlink_to(f"/bin/{name}")
+        for name in SYSTEM_TOOLS.split():
+            (folder / name).symlink_to(shutil.which(name))
         self.configure("ttl: 30")
-        state = writing(folder / "state")
-        wanted = SimpleNamespace(consumers=(PATRONI,))
-        self.context: Any = SimpleNamespace(wanted=wanted, state=state, clock=SystemClock())
+        self.context: Any = SimpleNamespace(
+            wanted=SimpleNamespace(consumers=(replace(PATRONI, certificates=f"{folder}/tls"),)),
+            state=writing(folder / "state"),
+            clock=SystemClock(),
+            recorded=RECORDED,
+        )
 
     def configure(self, text: str) -> None:
         (self.folder / "config").write_text(f"{text}\n")
@@ -118,6 +130,33 @@ def test_a_pause_of_the_user_stays(machine: Machine) -> None:
     machine.pause()
     machine.resume()
     assert machine.is_paused
+
+
+def test_the_host_knows_the_pause_after_the_state_directory_is_lost(machine: Machine) -> None:
+    machine.pause()
+    machine.context.state = writing(machine.folder / "empty")
+    machine.resume()
+    assert not machine.is_paused
+
+
+@pytest.mark.parametrize(
+    ("notes", "expected"),
+    [
+        ([("c1", True), ("c1", False)], False),  # the first host has missed the resumption
+        ([("c1", False), ("c1", True)], True),
+        ([("destroyed", True)], False),
+    ],
+)
+def test_the_newest_note_about_this_cluster_counts(notes, expected) -> None:
+    hosts, observed = [], []
+    for second, (cluster_id, paused) in enumerate(notes):
+        host = replace(PATRONI, host=f"db-{second}")
+        written = datetime.fromtimestamp(second, UTC)
+        note = note_file(host, replace(RECORDED, cluster_id=cluster_id), written, paused=paused)
+        file = FileObservation(note.path, note.mode, "root", 0, "", note.data.decode(), 0.0)
+        hosts.append(host)
+        observed.append((host.title, Known(ConsumerObservation((file,)))))
+    assert is_noted_as_paused(hosts, observed, RECORDED) is expected
 
 
 def test_if_patroni_cannot_be_paused_no_member_stops_and_nothing_is_left_to_resume(

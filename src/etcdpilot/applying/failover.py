@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.consumers import read_settings_file, until_it_works
@@ -11,6 +12,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
+from etcdpilot.observing.consumer_files import look_at_consumer
 from etcdpilot.rendering.consumer_commands import (
     IS_PAUSED,
     NOT_PAUSED,
@@ -20,6 +22,7 @@ from etcdpilot.rendering.consumer_commands import (
     patronictl,
     stopped_command,
 )
+from etcdpilot.rendering.failover_note import is_noted_as_paused, note_file
 from etcdpilot.state.paused import note_paused, note_resumed, paused_programs
 
 if TYPE_CHECKING:
@@ -50,12 +53,24 @@ async def pause_from(host: ConsumerHost, consumer: ConsumerSpec, context: StepCo
     if not why.endswith(NOT_PAUSED):
         raise not_paused(consumer, why)
     note_paused(context.state, consumer.name)
+    await note_on(host, consumer, context, paused=True)
     try:
         await host.do("pausing its automatic failover", patronictl(consumer, PAUSE))
     except HostFailed as error:
         if (await host.why_not(patronictl(consumer, IS_PAUSED))).endswith(NOT_PAUSED):
+            await note_on(host, consumer, context, paused=False)
             note_resumed(context.state, consumer.name)
         raise not_paused(consumer, error.why) from error
+
+
+async def note_on(
+    host: ConsumerHost, consumer: ConsumerSpec, context: StepContext, *, paused: bool
+) -> None:
+    """Only needed if the state directory gets lost, so a full disk does not stop the change."""
+    with suppress(HostFailed):
+        await host.write(
+            [note_file(consumer, context.recorded, context.clock.now(), paused=paused)]
+        )
 
 
 def not_paused(consumer: ConsumerSpec, why: str) -> HostFailed:
@@ -71,7 +86,7 @@ def not_paused(consumer: ConsumerSpec, why: str) -> HostFailed:
 async def resume(step: ResumeFailover, context: StepContext) -> AsyncIterator[str]:
     """Where etcdpilot has paused it. HostFailed if that is not possible from any host."""
     for program in step.programs:
-        if program not in paused_programs(context.state):
+        if not await is_paused_by_us(program, context):
             continue
         why = "The cluster file does not list its hosts any more."
         for consumer in hosts_of(program, context):
@@ -86,6 +101,7 @@ async def resume(step: ResumeFailover, context: StepContext) -> AsyncIterator[st
                     ):
                         yield on
                     await host.do("resuming its automatic failover", patronictl(consumer, RESUME))
+                    await note_on(host, consumer, context, paused=False)
             except HostFailed as error:
                 why = error.why or error.what
                 continue
@@ -101,6 +117,14 @@ async def resume(step: ResumeFailover, context: StepContext) -> AsyncIterator[st
                     Command.shell("patronictl resume"),
                 ),
             )
+
+
+async def is_paused_by_us(program: str, context: StepContext) -> bool:
+    if program in paused_programs(context.state):
+        return True
+    hosts = hosts_of(program, context)
+    observed = [(each.title, await look_at_consumer(each)) for each in hosts]
+    return is_noted_as_paused(hosts, observed, context.recorded)
 
 
 def hosts_of(program: str, context: StepContext) -> list[ConsumerSpec]:

@@ -52,7 +52,14 @@ async def look_at_files(consumer: ConsumerSpec, host: ConsumerHost) -> ConsumerO
     """Its own files, then those that its settings name. The text of keys is not read."""
     ca, certificate, key = default_paths(consumer)
     settings = (consumer.file,) if consumer.file else ()
-    texts = (*settings, consumer.written, consumer.combined, ca, certificate)
+    texts = (
+        *settings,
+        consumer.written,
+        consumer.failover_note,
+        consumer.combined,
+        ca,
+        certificate,
+    )
     own = (*texts, consumer.waiting, key)
     files = await host.look(own, texts)
     named = named_paths(consumer, files)

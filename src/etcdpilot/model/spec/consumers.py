@@ -122,6 +122,11 @@ class ConsumerSpec:
         return f"{self.certificates}/reload-needed"
 
     @property
+    def failover_note(self) -> str:
+        """Says whether etcdpilot has paused its automatic failover."""
+        return f"{self.certificates}/.{self.name}-failover.json"
+
+    @property
     def combined(self) -> str:
         """Its own file of CAs, if the usual one has CAs of others."""
         return f"{self.certificates}/{self.name}-trusted.crt"

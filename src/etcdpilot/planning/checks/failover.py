@@ -15,6 +15,7 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import (
     Step,
 )
+from etcdpilot.rendering.failover_note import is_noted_as_paused
 
 INTERRUPTING = Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM | Trait.INTERRUPTS_CLIENTS
 
@@ -29,7 +30,7 @@ def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[
     steps = tuple(step for step in steps if Trait.SWITCHES_FAILOVER not in step.traits)
     programs = {consumer.name: consumer for consumer in inputs.wanted.consumers}
     pausing = tuple(name for name, consumer in programs.items() if consumer.pauses)
-    paused = tuple(name for name in programs if name in inputs.recorded.paused)
+    paused = tuple(name for name in programs if is_paused_by_us(name, inputs))
     before = after = inputs.observed.membership
     for step in steps:
         after = step.after(after)
@@ -42,3 +43,11 @@ def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[
     if paused and after.quorum.holds:
         steps = (*steps, ResumeFailover(paused))
     return steps
+
+
+def is_paused_by_us(program: str, inputs: PlanningInput) -> bool:
+    """The hosts know it even if the state directory was lost."""
+    hosts = (each for each in inputs.wanted.consumers if each.name == program)
+    return program in inputs.recorded.paused or is_noted_as_paused(
+        hosts, inputs.observed.consumers, inputs.recorded
+    )

@@ -1,0 +1,55 @@
+"""The note on a host of Patroni that says whether etcdpilot has paused its failover. It outlives
+the state directory.
+
+A pause may be resumed from another host while the first one cannot be reached. So a resumption is
+noted too, and the newest note of all hosts counts.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from datetime import datetime
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
+from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.recorded_state import RecordedState
+
+ObservedConsumers = Iterable[tuple[str, Known[ConsumerObservation] | Unknown]]
+
+
+@dataclass(frozen=True, slots=True)
+class FailoverNote:
+    cluster_id: str
+    paused: bool
+    written: float  # seconds since 1970, by the clock of etcdpilot's machine
+
+
+def note_file(
+    consumer: ConsumerSpec, recorded: RecordedState, now: datetime, *, paused: bool
+) -> FileToWrite:
+    note = encode(FailoverNote(recorded.cluster_id, paused, now.timestamp()), tagged=False)
+    return FileToWrite(consumer.failover_note, 0o644, "", f"{json.dumps(note)}\n".encode())
+
+
+def is_noted_as_paused(
+    hosts: Iterable[ConsumerSpec], observed: ObservedConsumers, recorded: RecordedState
+) -> bool:
+    """`hosts`: those of one program. The pause of an earlier cluster has ended with it."""
+    ours = {recorded.cluster_id, *recorded.former_ids}
+    notes = [each for each in notes_on(hosts, observed) if each.cluster_id in ours]
+    return bool(notes) and max(notes, key=lambda each: each.written).paused
+
+
+def notes_on(hosts: Iterable[ConsumerSpec], observed: ObservedConsumers) -> Iterator[FailoverNote]:
+    """A damaged one counts as missing."""
+    by_title = dict(observed)
+    for consumer in hosts:
+        found = by_title.get(consumer.title)
+        if isinstance(found, Known) and (file := found.value.file(consumer.failover_note)):
+            with suppress(ValueError):
+                yield decode(FailoverNote, json.loads(file.text))
