@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import posixpath
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -9,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 
 from etcdpilot.applying.certificates import new_operator
 from etcdpilot.applying.signing import read as read_signer_file
+from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
@@ -18,6 +20,8 @@ from etcdpilot.libs.pem import mentions_key, private_key
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import Marker
+from etcdpilot.observing.lost_state import marker
 from etcdpilot.observing.recorded_state import operator
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.running import running_options
@@ -34,12 +38,53 @@ from etcdpilot.state.records import (
 from etcdpilot.workflows.machines import document_of
 
 LARGEST = 1 << 20
+TRUST_OPTIONS = ("trusted-ca-file", "cert-file", "key-file")
 ABOUT_TO_EXPIRE = timedelta(days=1)
 
 
 async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
     """Fill the state directory of an adopted cluster from its hosts. The records are only assumed,
-    the identity last: without it, they are fetched again."""
+    the identity last: without it, they are fetched again.
+
+    Markers show that etcdpilot manages the cluster already. If it has replaced the identity or the
+    CA since, or the CA key has stayed on a former host, only the other state directory has them.
+    Then this one stays empty, and plans say so, as for a cluster that etcdpilot has built.
+    """
+    assert wanted.adopted is not None
+    markers = (await markers_of(wanted, hosts)).values()
+    if any(each.cluster_id not in ("", wanted.adopted.cluster_id) for each in markers):
+        return
+    try:
+        await assume_certificates(wanted, state, hosts)
+    except (ClusterFailed, HostFailed, SpecError):
+        if markers and wanted.issues_certificates:
+            return
+        raise
+    if wanted.version is not None:  # of the running members, which `adopt` has found
+        runs = {each.name: LastRun(wanted.version, each.paths.data) for each in wanted.members}
+        state.assume(LAST_RUNS, dict(sorted(runs.items())))
+    state.assume(MACHINES, tuple(map(document_of, wanted.members)))
+    ids = max((each.member_ids for each in markers), key=len, default=())
+    state.assume(
+        IDENTITY, Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, ids, True)
+    )
+
+
+async def markers_of(wanted: ClusterSpec, hosts: ClusterHosts) -> dict[str, Marker]:
+    """Of the members for which etcdpilot has installed its files, if their hosts answer."""
+
+    async def read(name: str) -> Marker | None:
+        with suppress(HostFailed, ValueError):
+            texts = (wanted.member(name).paths.marker,)
+            return marker(wanted, await driver_of(wanted, name, hosts).inspect(texts))
+        return None
+
+    names = [member.name for member in wanted.members]
+    found = await asyncio.gather(*map(read, names))
+    return {name: each for name, each in zip(names, found, strict=True) if each}
+
+
+async def assume_certificates(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
     assert wanted.adopted is not None
     if wanted.tls.issuer.borrows_operator:
         await copy_certificate(wanted, state, hosts)
@@ -57,11 +102,6 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
         state.assume(place.key, own.key.encode())
         state.assume(place.certificate, own.certificate.encode())
         assume_operator(state, *new_operator(wanted, state, datetime.now().astimezone()))
-    if wanted.version is not None:  # of the running members, which `adopt` has found
-        runs = {each.name: LastRun(wanted.version, each.paths.data) for each in wanted.members}
-        state.assume(LAST_RUNS, dict(sorted(runs.items())))
-    state.assume(MACHINES, tuple(map(document_of, wanted.members)))
-    state.assume(IDENTITY, Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, (), True))
 
 
 def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:
@@ -71,7 +111,17 @@ def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:
 
 async def copy_certificate(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
     """If somebody else issues the certificates, etcdpilot connects with that of a member."""
-    trust = await trust_of(*await any_running(wanted, hosts))
+    try:
+        host, options = await any_running(wanted, hosts)
+    except ClusterFailed:
+        name = next(iter(await markers_of(wanted, hosts)), None)
+        if name is None:
+            raise
+        # Its unit is from etcdpilot, so it has the paths of the cluster file.
+        host, paths = await hosts.ssh(name), wanted.certificate_paths(wanted.member(name))
+        files = (paths.client_ca, paths.server_cert, paths.server_key)
+        options = dict(zip(TRUST_OPTIONS, files, strict=True))
+    trust = await trust_of(host, options)
     pair = KeptPair(trust.certificate.decode(), trust.key.decode())
     assume_operator(state, pair, trust.ca.decode())
 
@@ -140,14 +190,13 @@ async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
 async def trust_of(host: SshHost, options: Mapping[str, str]) -> TlsCredentials:
     """The authorities of the cluster, and the certificate of a member, which etcd uses as a client
     itself."""
-    names = ("trusted-ca-file", "cert-file", "key-file")
     ca, certificate, key = [
         clean_pem(
             await content_of(host, options[name]),
             f"{options[name]} on {host.name}",
             is_key=name == "key-file",
         )
-        for name in names
+        for name in TRUST_OPTIONS
     ]
     return TlsCredentials(ca, certificate, key)
 

@@ -123,16 +123,22 @@ def of_another_cluster(
 
 def is_of_another_state(name: str, inputs: PlanningInput) -> bool:
     host = inputs.observed.reachable.get(name)
+    # The token of an adopted cluster is in its file, so it does not show whose markers these are.
+    is_unknown_here = inputs.wanted.adopted is not None and not inputs.recorded.formed
     return (
         host is not None
         and isinstance(host.marker, Known)
         and host.marker.value.cluster == inputs.wanted.name
-        and is_a_strangers(host.marker.value, inputs.recorded)
+        and (is_a_strangers(host.marker.value, inputs.recorded) or is_unknown_here)
     )
 
 
 def of_another_state(wanted: ClusterSpec, names: tuple[str, ...]) -> Refusal:
     hosts = "The host of" if len(names) == 1 else "The hosts of"
+    from_backup = Remedy(
+        "Or take it from the newest backup, with the recovery key:",
+        Command("state take-over --key FILE"),
+    )
     return Refusal(
         f"{hosts} {listed(names)} {'has' if len(names) == 1 else 'have'} a cluster {wanted.name} that was created with "
         "another state directory.",
@@ -142,6 +148,7 @@ def of_another_state(wanted: ClusterSpec, names: tuple[str, ...]) -> Refusal:
             "created, and import it here:",
             Command("state export FILE"),
             Command("state import FILE"),
+            from_backup if wanted.backup and wanted.backup.recovery_key else "",
             "If it is lost for good, create new authorities:",
             Command("pki rescue --new-ca"),
         ),

@@ -1,0 +1,76 @@
+"""Sequences in which the user goes on without the state directory."""
+
+import pytest
+
+from tests.simulation.actions import edit, fault, lose_state
+from tests.simulation.health import why_unhealthy
+from tests.simulation.sequence import settle
+from tests.simulation.terminal import KILLED
+from tests.simulation.variants import HOSTS
+
+
+def take_over(user):
+    result = user.type(f"state take-over --key {user.site.home}/recovery.key")
+    assert result.code == 0, result.text
+
+
+def forget_a_pause(user):
+    assert user.type("restart", killed_at="restart etcd").code == KILLED
+    assert user.world.is_paused
+    lose_state(user)
+    take_over(user)
+
+
+@pytest.mark.parametrize("command", ["apply", "restart"])
+def test_a_pause_that_only_the_lost_state_directory_has_recorded_is_resumed(begin, command):
+    user = begin(consumers=True)
+    forget_a_pause(user)
+    assert user.type(command).code == 0
+    assert why_unhealthy(user) == ""
+
+
+def test_a_pause_of_the_user_stays_although_etcdpilot_has_paused_before(begin):
+    user = begin(consumers=True)
+    forget_a_pause(user)
+    user.type("apply")
+    user.world.is_paused = True
+    lose_state(user)
+    take_over(user)
+    assert user.type("apply").code == user.type("restart").code == 0
+    assert user.world.is_paused
+
+
+CHANGES = {
+    "stopped": lambda user: user.type("down"),
+    "moved": lambda user: user.type("migrate " + " ".join(f"--to {each}" for each in HOSTS[3:6])),
+    "data moved": lambda user: edit(user, "data", 0),
+    "rotated": lambda user: user.type("pki rotate-ca"),
+    "restored": lambda user: user.type("restore latest"),
+}
+
+
+@pytest.mark.parametrize(
+    ("change", "has_recovery_key"), [("moved", True), *((each, False) for each in CHANGES)]
+)
+def test_an_adopted_cluster_is_recognized_as_managed(begin, change, has_recovery_key):
+    user = begin(origin="adopted")
+    user.type("restart")
+    CHANGES[change](user)
+    assert user.results[-1].code == 0, user.results[-1].text
+    user.type("backup save")
+    lose_state(user)
+    refused = user.type("apply")
+    assert "another state directory" in refused.text and "state take-over" in refused.text
+    if has_recovery_key:
+        take_over(user)
+    settle(user)
+
+
+def test_an_adopted_cluster_with_installed_certificates_is_started_without_its_state(begin):
+    user = begin(origin="adopted", tls="given")
+    user.type("restart")
+    for number in range(3):
+        fault(user, "stop", number)
+    lose_state(user)
+    assert user.type("apply").code == 0, user.transcript[-1]
+    assert why_unhealthy(user) == ""
