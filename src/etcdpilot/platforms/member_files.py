@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import hashlib
+from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, ProvidedFile, Text
-from etcdpilot.model.state.observation import Marker
+from etcdpilot.model.state.observation import Marker, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.choosing import platform_of
-from etcdpilot.rendering.certificate_files import certificate_files, files_owner
+from etcdpilot.rendering.certificate_files import certificate_files, files_owner, with_certificates
 from etcdpilot.rendering.guard import GUARD, guard_path
 from etcdpilot.rendering.marker import marker_text
 from etcdpilot.rendering.options import (
@@ -19,6 +20,7 @@ from etcdpilot.rendering.options import (
     initial_cluster,
     member_options,
 )
+from etcdpilot.rendering.running import options_in_force
 
 
 def all_files(wanted: ClusterSpec, recorded: RecordedState) -> Files:
@@ -27,6 +29,25 @@ def all_files(wanted: ClusterSpec, recorded: RecordedState) -> Files:
     if not wanted.has_hosts:
         return {member.name: () for member in machines}
     return {member.name: wanted_files(wanted, member, recorded) for member in machines}
+
+
+def last_certificates(wanted: ClusterSpec, observed: Observation) -> Files:
+    """The certificate files of members that still use them, although the cluster file says
+    `mode: off`. For a member that does not run, the last applied cluster file tells that."""
+    if wanted.encrypted or not wanted.has_hosts:
+        return {}
+    had_tls = {
+        each.name for each in wanted.before if each.advertise_peer_urls[0].startswith("https:")
+    }
+    files: Files = {}
+    for member in wanted.members:
+        host = observed.reachable.get(member.name)
+        if host is None:
+            continue
+        if "peer-cert-file" in options_in_force(host) if host.runs else member.name in had_tls:
+            with suppress(ValueError):  # the rest of `tls` does not describe valid files any more
+                files[member.name] = certificate_files(with_certificates(wanted), member)
+    return files
 
 
 def wanted_files(

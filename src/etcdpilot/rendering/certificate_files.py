@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator
+from dataclasses import replace
 
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.spec.certificates import (
@@ -14,7 +15,7 @@ from etcdpilot.model.spec.certificates import (
     Purpose,
     split_hosts,
 )
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Profile
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Profile, TlsMode
 from etcdpilot.model.spec.files import (
     AuthorityBundle,
     FileSpec,
@@ -42,6 +43,11 @@ def certificate_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, 
     if not spec.tls.issuer.installs_files:
         return installed_files(spec, member)
     return (*authority_files(spec, member), *leaf_files(spec, member), *client_files(spec, member))
+
+
+def with_certificates(spec: ClusterSpec) -> ClusterSpec:
+    """The same cluster with `mode: mutual`. Its URLs stay as they are."""
+    return replace(spec, tls=replace(spec.tls, mode=TlsMode.MUTUAL))
 
 
 def authority_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, ...]:

@@ -11,7 +11,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.recorded_state import remember, remember_identity
+from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.schedules import apply_schedules_members
 from etcdpilot.workflows.opening import ClusterContext, new_identity
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.spec.files import Files
+    from etcdpilot.model.state.observation import Observation
 
 
 SETTLED = (MemberState.VOTING, MemberState.DOWN)
@@ -42,14 +43,36 @@ async def look(
     the `extra` ones; by default those of its scheduled backups."""
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.cluster import observe
-    from etcdpilot.platforms.member_files import all_files
+    from etcdpilot.platforms.member_files import all_files, last_certificates
     from etcdpilot.rendering.schedule import kept_schedules
 
     files = all_files(context.wanted, recorded)
     others = kept_schedules(context.wanted, recorded) if extra is None else extra
     asked = {name: (*each, *others.get(name, ())) for name, each in files.items()}
     observed = await observe(context.wanted, asked, context.hosts, context.connection, recorded)
+    last = last_certificates(context.wanted, observed)
+    if await expect_http(context, observed) or last:
+        asked = {name: (*each, *last.get(name, ())) for name, each in asked.items()}
+        observed = await observe(context.wanted, asked, context.hosts, context.connection, recorded)
     return PlanningInput(context.wanted, observed, recorded, context.clock.now(), files)
+
+
+async def expect_http(context: ClusterContext, observed: Observation) -> bool:
+    """Connect again if hosts show members with http that no record has so: an unfinished change to
+    http was taken back. Returns whether there are any."""
+    from etcdpilot.planning.converge.encryption import changed_to_http
+
+    members = changed_to_http(context.wanted, observed)
+    new = {each.name: each for each in members if each.name not in context.connection.maybe_plain}
+    if not new:
+        return False
+    before = {each.name: each for each in context.wanted.before} | new
+    context.wanted = context.hosts.wanted = replace(context.wanted, before=tuple(before.values()))
+    old = context.connection
+    await old.close()
+    context.connection = open_connection(context.wanted, context.state, context.hosts.tunnels)
+    context.connection.before_change = old.before_change
+    return True
 
 
 async def look_at_whole_cluster(context: ClusterContext) -> PlanningInput:

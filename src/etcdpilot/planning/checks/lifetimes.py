@@ -140,8 +140,13 @@ def ending_certificates(
             continue
         for path, facts in host.certificates:
             shown = not facts.extended_usages or SERVER_AUTH in facts.extended_usages
-            if shown and facts.not_after - now < SOON and is_running_out(facts, now):
+            if shown and is_ending(facts, now):
                 yield name, path, facts
+
+
+def is_ending(facts: CertificateFacts, now: datetime) -> bool:
+    """Whether it has expired, or may expire during a change."""
+    return facts.not_after - now < SOON and is_running_out(facts, now)
 
 
 def about_to_end(

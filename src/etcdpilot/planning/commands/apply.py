@@ -52,6 +52,7 @@ from etcdpilot.planning.converge.consumers import (
 )
 from etcdpilot.planning.converge.differences import file_changes
 from etcdpilot.planning.converge.encryption import tls_migration_refusals, tls_migration_warnings
+from etcdpilot.planning.converge.last_certificates import first_renewal
 from etcdpilot.planning.converge.membership import (
     ABSENT,
     changes_client_urls,
@@ -99,6 +100,8 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
         refusals += room_refusals(wanted, observed)
     if refusals:
         return with_way_to_stop_returned(plan_of(inputs, refusals=refusals), inputs)
+    if formed and (renewal := first_renewal(inputs)):
+        return renewal
     if formed and would_not_meet(inputs):
         starting = start_plan(at_old_addresses(inputs))
         if starting.steps:

@@ -28,6 +28,7 @@ from etcdpilot.planning.checks.ownership import unseen_warnings
 from etcdpilot.planning.commands.restoring import answers
 from etcdpilot.planning.commands.rotation import LEAF, files_of_kind, just_rotated, none_of_ours
 from etcdpilot.planning.converge.consumers import consumer_warnings, updates_due
+from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.services import newer_bundle
 
 DARK = "certificates are not valid any more"
@@ -40,6 +41,8 @@ WITHOUT: OptOuts = {
 def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
     """`new_authority`: the old one has expired, or its key is lost."""
     recorded = inputs.recorded
+    if has_last_certificates(inputs) and not new_authority:
+        return last_renewal_plan(inputs)
     if recorded.is_between_clusters:
         return certificates_for_restore(inputs, new_authority=new_authority)
     ended = recorded.rotation is None and just_rotated(recorded, inputs.now)

@@ -50,9 +50,11 @@ from etcdpilot.planning.converge.consumers import (
     updates_due,
     updates_of_phase,
 )
+from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.services import rolling_steps
 from etcdpilot.rendering.certificate_files import (
     client_authority,
+    with_certificates,
 )
 
 ASKED = "it was requested"
@@ -75,6 +77,8 @@ CLIENTS_FOLLOW = {
 
 def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     """Renew all certificates of the members, of etcdpilot, and of `clients`, without restarts."""
+    if has_last_certificates(inputs):
+        return last_renewal_plan(inputs, last_program_renewals(inputs), everything=True)
     wanted = inputs.wanted
     rest = apply_plan(inputs)
     if rest.refusals:
@@ -113,6 +117,8 @@ def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     Other differences from the cluster file stay for `apply`. They do not prevent a renewal, and
     neither does a member that is down.
     """
+    if has_last_certificates(inputs) and inputs.wanted.tls.issuer.issues_here:
+        return last_renewal_plan(inputs, last_program_renewals(inputs))
     if not inputs.wanted.issues_certificates:
         return plan_of(inputs, without=NOTHING_TO_DO)
     if reasons := tuple(untrusted_refusals(inputs)):
@@ -137,6 +143,12 @@ def program_renewals(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
             yield replace(update, files=leaves, urls=(), because=because)
         elif not update.files and not update.urls:
             yield update
+
+
+def last_program_renewals(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
+    """On the way to http. Without a quorum, they could not work with new certificates either."""
+    if inputs.observed.membership.quorum.holds:
+        yield from program_renewals(replace(inputs, wanted=with_certificates(inputs.wanted)))
 
 
 def leaves_of(files: tuple[FileSpec, ...]) -> tuple[FileSpec, ...]:

@@ -14,13 +14,15 @@ from enum import Enum
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, TlsMode
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, Text
+from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import data_elsewhere
 from etcdpilot.planning.checks.files import all_changes, without
 from etcdpilot.planning.converge.services import rolling_steps
 from etcdpilot.platforms.member_files import wanted_files
+from etcdpilot.rendering.certificate_files import with_certificates
 from etcdpilot.rendering.running import options_in_force
 
 
@@ -73,7 +75,7 @@ def is_running(name: str, inputs: PlanningInput) -> bool:
 def transitional_spec(wanted: ClusterSpec) -> ClusterSpec:
     """The cluster in between: all members have certificates, and use http."""
     members = tuple(with_plain_urls(member) for member in wanted.members)
-    return replace(wanted, tls=replace(wanted.tls, mode=TlsMode.MUTUAL), members=members)
+    return replace(with_certificates(wanted), members=members)
 
 
 def with_plain_urls(member: MemberSpec) -> MemberSpec:
@@ -87,6 +89,15 @@ def with_plain_urls(member: MemberSpec) -> MemberSpec:
         listen_client_urls=plain(member.listen_client_urls),
         advertise_client_urls=plain(member.advertise_client_urls),
     )
+
+
+def changed_to_http(wanted: ClusterSpec, observed: Observation) -> Iterator[MemberSpec]:
+    """The members that run with http although the cluster file has TLS, with their present URLs."""
+    for member in wanted.members if wanted.encrypted else ():
+        host = observed.reachable.get(member.name)
+        urls = options_in_force(host).get("advertise-client-urls", "") if host else ""
+        if urls and "https:" not in urls:
+            yield with_plain_urls(member)
 
 
 def transition_steps(inputs: PlanningInput) -> tuple[tuple[Step, ...], Files]:

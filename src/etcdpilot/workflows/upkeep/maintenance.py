@@ -98,7 +98,9 @@ async def change(cluster: MaintainedCluster, action: Action) -> tuple[ChangeOutc
 async def renew_certificates(cluster: MaintainedCluster) -> TaskResult:
     """Those of members, of etcdpilot, and of clients whose files are on this machine."""
     wanted, renewed = cluster.wanted, []
-    if not wanted.has_hosts or not wanted.issues_certificates:
+    # With `mode: off`, members use certificates until all of them have changed to http.
+    may_have_some = wanted.encrypted or bool(StateFolder(cluster.root).authorities())
+    if not (wanted.has_hosts and wanted.tls.issuer.issues_here and may_have_some):
         return done(Task.CERTIFICATES, "this cluster's certificates are not issued by etcdpilot")
     for _ in range(2):
         outcome, steps = await change(cluster, Action.CERTIFICATES)

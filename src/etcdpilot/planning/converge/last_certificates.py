@@ -1,0 +1,108 @@
+"""Renews the certificates that members still use although the cluster file says `mode: off`.
+
+They need them until the last member has changed to http, and that change may wait for months. etcd
+reads its own certificates for every handshake, so even expired ones are replaced without a restart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.spec.files import Files
+from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
+from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.planning.checks.certificates import authority_names, ends, operator_due
+from etcdpilot.planning.checks.files import all_changes, with_files
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.checks.lifetimes import is_ending, renewals
+from etcdpilot.platforms.member_files import last_certificates
+
+STILL_NEEDED = "members use TLS until all of them have changed to http"
+RENEWS_FIRST = (
+    "The certificates are renewed first, because the members need them during the change to http. "
+    "Then the other changes are planned."
+)
+
+
+def has_last_certificates(inputs: PlanningInput) -> bool:
+    return bool(last_certificates(inputs.wanted, inputs.observed))
+
+
+def first_renewal(inputs: PlanningInput) -> Plan | None:
+    """What must come before the rest of the change to http, if certificates are about to expire."""
+    if not has_last_certificates(inputs) or not (why := next(expiring(inputs), "")):
+        return None
+    if not can_renew(inputs):
+        return plan_of(inputs, refusals=[cannot_renew(inputs, why)])
+    # A paused Patroni may not reach the members before the rest is done, so it is resumed then.
+    alone = replace(inputs, wanted=replace(inputs.wanted, consumers=()))
+    return replace(plan_of(alone, renewal_steps(inputs), warnings=[RENEWS_FIRST]), continues=True)
+
+
+def last_renewal_plan(
+    inputs: PlanningInput, afterwards: Iterable[Step] = (), *, everything: bool = False
+) -> Plan:
+    """Renew those that are due, or `everything`."""
+    if not can_renew(inputs):
+        return plan_of(inputs, refusals=[cannot_renew(inputs, next(expiring(inputs), ""))])
+    return plan_of(inputs, (*renewal_steps(inputs, everything=everything), *afterwards))
+
+
+def renewal_steps(inputs: PlanningInput, *, everything: bool = False) -> Iterator[Step]:
+    if everything or operator_due(inputs):
+        yield IssueOperatorCertificate(STILL_NEEDED)
+    files = replaceable(inputs)
+    if due := files if everything else all_changes(inputs, files):
+        yield WriteFiles(tuple(due.items()), because=STILL_NEEDED)
+
+
+def replaceable(inputs: PlanningInput) -> Files:
+    """The certificates whose successors would have the same names, with their keys."""
+    files = last_certificates(inputs.wanted, inputs.observed)
+    return with_files({name: renewals(each, name, inputs) for name, each in files.items()})
+
+
+def expiring(inputs: PlanningInput) -> Iterator[str]:
+    """A sentence for each certificate that has expired or is about to."""
+    for name in last_certificates(inputs.wanted, inputs.observed):
+        for path, facts in inputs.observed.reachable[name].certificates:
+            if is_ending(facts, inputs.now):
+                yield f"{path} of {name}: {ends(facts, inputs.now)}."
+    own = inputs.recorded.operator
+    if own is not None and is_ending(own, inputs.now):
+        yield f"The client certificate of etcdpilot: {ends(own, inputs.now)}."
+
+
+def can_renew(inputs: PlanningInput) -> bool:
+    """Not if the CA has expired or is somebody else's, or if the settings with which the
+    certificates were issued have been deleted from the cluster file."""
+    wanted, hosts = inputs.wanted, inputs.observed.reachable
+    signers = [inputs.recorded.authority(name) for name in authority_names(wanted)]
+    can_sign = all(each and not is_ending(each.facts, inputs.now) for each in signers)
+    paths = {(name, file.path) for name, files in replaceable(inputs).items() for file in files}
+    return (
+        wanted.tls.issuer.issues_here
+        and can_sign
+        and all(
+            (name, path) in paths
+            for name in last_certificates(wanted, inputs.observed)
+            for path, facts in hosts[name].certificates
+            if is_ending(facts, inputs.now)
+        )
+    )
+
+
+def cannot_renew(inputs: PlanningInput, why: str) -> Refusal:
+    return Refusal(
+        f"Members of {inputs.wanted.name} still use certificates, which cannot be renewed with this cluster file.",
+        f"{why} They are needed until all members have changed to http.".strip(),
+        Remedy(
+            "Write `tls` in the cluster file as it was before `mode: off`. Replace certificates that you provide, and run:",
+            Command("apply"),
+            "Then set `mode: off` again, and repeat that command.",
+        ),
+        "I12",
+    )
