@@ -105,8 +105,6 @@ def upgrade_to(user, pick):
 def lose_state(user):
     user.say("goes on with the same cluster file on another machine, without the state directory")
     user.notes.add("state lost")
-    if user.world.is_paused:
-        user.notes.add("state lost while paused")
     shutil.rmtree(user.site.state, ignore_errors=True)
     return True
 

@@ -94,31 +94,9 @@ EXCLUSIONS = (
         lambda user, _: "state lost" in user.notes and printed(user, "another state directory"),
     ),
     Ending(
-        "adopted-without-state",
-        "Without its state directory, an adopted cluster is adopted again, which fails once its "
-        "members have moved. No message names `state take-over`.",
-        lambda user, problem: (
-            "state lost" in user.notes and "its certificates cannot be found" in problem
-        ),
-    ),
-    Ending(
         "edit-blocks-repair",
         "While a member is lost, a change that waits in the cluster file is refused, and with it "
         "each repair. No message says to take the change back.",
         is_blocked_by_an_edit,
-    ),
-    Ending(
-        "expired-on-the-way-to-http",
-        "Once the cluster file says `mode: off`, nothing renews the certificates of members that "
-        "still use them.",
-        lambda user, _: (
-            user.site.read().get("tls", {}).get("mode") == "off"
-            and printed(user, "certificate has expired")
-        ),
-    ),
-    Ending(
-        "pause-forgotten",
-        "Only the lost state directory knew that etcdpilot has paused Patroni.",
-        lambda user, problem: "state lost while paused" in user.notes and "still paused" in problem,
     ),
 )
