@@ -1,5 +1,6 @@
 """What each drawn action means in the present state: a command line, an edit, or a fault."""
 
+import shlex
 import shutil
 
 from etcdpilot.state.directory import StateFolder
@@ -58,6 +59,10 @@ def arguments_of(user, command, pick):
             return "--all" if option % 2 else ""
         case "backup save":
             return f"{user.world.number()}.db" if is_external else ""
+        case "backup collect":
+            if option:
+                user.type("backup schedule daily --on-members")
+            user.world.run_timers()
         case "backup prune":
             return "--keep-last 1"
         case "backup schedule":
@@ -71,6 +76,12 @@ def arguments_of(user, command, pick):
             return "--until trusted" if option == 3 else ""
         case "pki rescue":
             return "--new-ca" if option % 2 else ""
+        case "pki request":
+            return ("", name, name, "operator")[option]
+        case "pki import":
+            if option:
+                user.type(f"pki request {name}")
+            return shlex.join(site.signed_files)
         case "pki client":
             return f"web --out {site.home}/client-{user.world.number()}"
         case "upkeep run" if option % 2:  # a host is replaced in the third run without it
@@ -118,7 +129,7 @@ def edit(user, subject, pick):
             case "option":
                 document["etcd"].setdefault("options", {})["max-txn-ops"] = 200 + pick
                 what = f"sets max-txn-ops to {200 + pick}"
-            case "tls" if site.variant.tls != "given" and site.variant.origin == "built":
+            case "tls" if not site.variant.has_outside_ca and site.variant.origin == "built":
                 tls = document.setdefault("tls", {})
                 tls["mode"] = "mutual" if tls.get("mode") == "off" else "off"
                 what = f"sets tls.mode to {tls['mode']}"

@@ -65,6 +65,12 @@ def why_unusable(words, typed):
     return ""
 
 
+def removed_by_etcdctl(words):
+    """The member ID of `ctl -- member remove ID`, otherwise 0."""
+    is_removal = words[0] == "ctl" and words[-4:-1] == ("--", "member", "remove")
+    return int(words[-1], 16) if is_removal else 0
+
+
 def all_commands(group=main, prefix=""):
     context = click.Context(group)
     for name in group.list_commands(context):

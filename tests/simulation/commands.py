@@ -16,6 +16,7 @@ CHANGING = {
     "migrate": 2,
     "defrag": 1,
     "backup save": 2,
+    "backup collect": 1,
     "backup prune": 0.3,
     "backup schedule": 1,
     "restore": 3,
@@ -25,6 +26,8 @@ CHANGING = {
     "pki rotate-ca": 3,
     "pki rescue": 2,
     "pki client": 0.5,
+    "pki request": 1,
+    "pki import": 1,
     "upkeep run": 3,
     "state export": 0.5,
     "state import": 1,
@@ -56,6 +59,4 @@ LEFT_OUT = {
         *("backup drill", "upkeep install", "check hosts"),
     ),
     "it serves a browser, and carries out the plans of drawn commands": ("dashboard",),
-    "the simulated members take no backups by their timers": ("backup collect",),
-    "no variant has `certificates: requested`": ("pki request", "pki import"),
 }

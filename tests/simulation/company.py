@@ -3,6 +3,8 @@
 from datetime import UTC, datetime, timedelta
 
 import trustme
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 
 from tests.simulation.world.machine import UNITS, File
 
@@ -28,6 +30,22 @@ def issue(authority, name, *hosts, lifetime=YEAR):
         not_after=now + lifetime,
     )
     return leaf.cert_chain_pems[0].bytes(), leaf.private_key_pem.bytes()
+
+
+def sign(authority, request):
+    """A certificate for servers and clients, with the subject and the SANs of the request."""
+    asked, now = x509.load_pem_x509_csr(request), datetime.now(UTC)
+    builder = x509.CertificateBuilder(
+        x509.load_pem_x509_certificate(authority[0]).subject,
+        asked.subject,
+        asked.public_key(),
+        x509.random_serial_number(),
+        now - timedelta(hours=1),
+        now + YEAR,
+        [each for each in asked.extensions if each.oid == x509.OID_SUBJECT_ALTERNATIVE_NAME],
+    ).add_extension(x509.ExtendedKeyUsage([x509.OID_SERVER_AUTH, x509.OID_CLIENT_AUTH]), False)
+    key = serialization.load_pem_private_key(authority[1], None)
+    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
 def install(machine, authority, pair):

@@ -36,6 +36,11 @@ MOMENTS = {
     "recover quorum": 80,
     "member replace": 80,
 }
+# With other sources of certificates, these are refused, and drawn less often.
+CERTIFICATE_COMMANDS = {
+    "own": ("pki renew", "pki rotate-ca", "pki rescue", "pki client", "pki status"),
+    "requested": ("pki request", "pki import"),
+}
 DURING_COMMANDS = ("stop", "lose", "reboot", "return")
 
 
@@ -65,8 +70,10 @@ def draw(seed):
     weights = CHANGING | EDITS | dict.fromkeys(LOOKING, 0.4)
     if variant.origin == "external":
         weights = {name: weights[name] for name in (*OF_EXTERNAL_CLUSTERS, "status", "doctor")}
-    elif variant.tls != "own":
-        weights |= {name: weights[name] / 6 for name in weights if name.startswith("pki")}
+    else:
+        fitting = CERTIFICATE_COMMANDS.get(variant.tls, ())
+        others = (name for name in weights if name.startswith("pki") and name not in fitting)
+        weights |= {name: weights[name] / 6 for name in others}
     actions = []
     for _ in range(chance.randint(1, 4)):
         name = weighted(chance, weights)

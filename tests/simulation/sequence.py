@@ -14,6 +14,7 @@ from tests.simulation.user import Failure, User
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
 ERROR = re.compile(r"^✗ (.*)", re.M)
+ACHIEVED = re.compile(r"✓ \[|^Imported: ", re.M)
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
@@ -70,17 +71,27 @@ def act(user, action):
 
 
 def followable(user, result):
-    """The suggestions from the first error on, as printed. The user only fills in a spare host, or
-    the newest backup."""
-    host = user.spare_hosts()[0]
-    filled = [
-        ("restore", "latest", *words[2:])
-        if words[:2] == ("restore", "FILE")
-        else tuple(host if word == "HOST" else word for word in words)
-        for words in advice.suggestions(result.text[max(result.text.find("✗"), 0) :], complete=True)
-    ]
+    """The suggestions from the first error on, as printed."""
+    text = result.text[max(result.text.find("✗"), 0) :]
+    filled = [filled_in(user, words) for words in advice.suggestions(text, complete=True)]
     complete = [words for words in filled if not any(map(advice.PLACEHOLDER.fullmatch, words))]
-    return [words for words in complete if advice.parse(words)[0] in (*CHANGING, *LOOKING)]
+    return [
+        words
+        for words in complete
+        if advice.parse(words)[0] in (*CHANGING, *LOOKING) or advice.removed_by_etcdctl(words)
+    ]
+
+
+def filled_in(user, words):
+    """The user only fills in a spare host, the newest backup, or the signed certificates."""
+    match words:
+        case ("restore", "FILE", *rest):
+            return ("restore", "latest", *rest)
+        case ("pki", "import", *rest):
+            others = (word for word in rest if word not in ("--ca", "CA.crt", "FILE", "FILES…"))
+            return ("pki", "import", *user.site.signed_files, *others)
+    host = user.spare_hosts()[0]
+    return tuple(host if word == "HOST" else word for word in words)
 
 
 def settle(user, *, hosts_return=True):
@@ -92,7 +103,7 @@ def settle(user, *, hosts_return=True):
     first = [
         (name, *site.selection) for name in (("doctor",) if is_external else ("apply", "doctor"))
     ]
-    waiting, tried, begun = list(first), set(), len(user.results)
+    waiting, tried, begun = [*user.unfinished, *first], set(), len(user.results)
     while waiting and len(user.results) - begun < MOST_COMMANDS:
         words, before = waiting.pop(0), progress(user)
         if (words, before) in tried:
@@ -120,7 +131,7 @@ def progress(user):
     world = user.world
     return (
         user.site.file.read_text(),
-        sum(each.code == 0 and "✓ [" in each.text for each in user.results),
+        sum(each.code == 0 and bool(ACHIEVED.search(each.text)) for each in user.results),
         tuple(
             (each.pid, each.store.is_full, *each.store.members.values()) for each in world.processes
         ),

@@ -117,6 +117,19 @@ class Site:
             (pki / f"{name}.key").write_bytes(key)
             (pki / f"{name}.key").chmod(0o600)
 
+    @property
+    def signed_files(self):
+        """The arguments of `pki import`."""
+        return ("--ca", str(self.home / "company-ca.crt"), str(self.home / "signed.crt"))
+
+    def sign_requests(self):
+        """Without a waiting request, the file keeps the certificates that it has."""
+        authority = self.authority or company.new_authority()
+        (self.home / "company-ca.crt").write_bytes(authority[0])
+        if requests := sorted(self.state.rglob("*.csr")):
+            signed = (company.sign(authority, each.read_bytes()) for each in requests)
+            (self.home / "signed.crt").write_bytes(b"".join(signed))
+
     # ---- the first cluster ----
 
     def build(self):
@@ -129,6 +142,7 @@ class Site:
         self.authority = company.new_authority() if variant.tls != "off" else None
         if variant.tls == "given":
             self.issue_certificates()
+        if variant.has_outside_ca:
             self.install_lasting_certificates()
         {"built": self.describe, "adopted": self.adopt, "external": self.name_endpoints}[
             variant.origin
@@ -161,7 +175,12 @@ class Site:
             "operator-cert": "pki/root.crt",
             "operator-key": "pki/root.key",
         }
-        tls = {"own": {"mode": "mutual"}, "off": {"mode": "off"}, "given": {"given": given}}
+        tls = {
+            "own": {"mode": "mutual"},
+            "off": {"mode": "off"},
+            "given": {"given": given},
+            "requested": {"certificates": "requested"},
+        }
         members = [{"name": name, "host": host} for name, host in self.first_members.items()]
         self.write(
             {
@@ -227,9 +246,13 @@ class Site:
             if self.variant.consumers:
                 document["consumers"] = [{"program": "patroni", "hosts": [PATRONI_HOST]}]
                 settings = patroni.FIRST_SETTINGS + (
-                    company.PATRONI_TLS if self.variant.tls == "given" else ""
+                    company.PATRONI_TLS if self.variant.has_outside_ca else ""
                 )
                 self.world.machines[PATRONI_HOST].files[patroni.SETTINGS] = File(settings.encode())
+        if self.variant.tls == "requested":
+            self.must("pki", "request")
+            self.sign_requests()
+            self.must("pki", "import", *self.signed_files)
         self.must("apply")
         self.must("backup", "save")
 

@@ -3,13 +3,15 @@
 import re
 import shlex
 from collections import Counter
+from types import SimpleNamespace
 
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun
 from tests.simulation import advice, company, folder
 from tests.simulation.commands import LOOKING, STOPPING
-from tests.simulation.terminal import KILLED
+from tests.simulation.terminal import KILLED, Result
 from tests.simulation.variants import HOSTS
+from tests.simulation.world.api import EtcdApi
 from tests.simulation.world.host import NotSimulated
 from tests.simulation.world.time import Endless
 from tests.simulation.world.tls import parsed
@@ -32,6 +34,7 @@ class User:
         self.counts = Counter()
         self.notes = set()  # for `endings.py`: what has happened that a known defect needs
         self.export = None  # the file of the last `state export`
+        self.unfinished = []  # a command that has asked the user to start etcd, and to repeat it
         self.meanwhile = []  # what happens after each of the next steps, if anything
 
     def say(self, text):
@@ -44,6 +47,8 @@ class User:
     def type_literally(self, words, killed_at=0):
         """Waits if the lock of a killed command is still there. Starts the members of an external
         cluster when it is asked to."""
+        if member_id := advice.removed_by_etcdctl(words):
+            return self.remove_with_etcdctl(words, member_id)
         result = self.run(words, killed_at)
         if result.code > 0 and LOCKED.search(result.text):
             self.transcript[-2:] = ["# waits until the lock has expired"]
@@ -51,11 +56,25 @@ class User:
             result = self.run(words, killed_at)
         if result.code == 0 and self.start_by_hand(result.text):
             result = self.run(words, 0)
+            self.unfinished = [words] if result.code else []
         return result
+
+    def remove_with_etcdctl(self, words, member_id):
+        """`ctl` starts a program, which is not simulated."""
+        self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
+        leader = self.world.leader
+        if leader is None or member_id not in leader.store.members:
+            return Result(words, 1, "")
+        self.announce("ctl", words)
+        EtcdApi(self.world, leader, "root", {}).member_remove(SimpleNamespace(id=member_id))
+        self.check_promises()
+        return Result(words, 0, "")
 
     def run(self, words, killed_at):
         name = advice.parse(words)[0]
         self.announce(name, words)
+        if name == "pki import":
+            self.site.sign_requests()
         before = self.snapshot() if name in LOOKING else None
         self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
         try:
@@ -159,6 +178,8 @@ class User:
     def spare_hosts(self):
         """Those that were never used come first."""
         taken = {each["host"] for each in self.members}
+        if self.site.variant.origin == "external":  # after `member update`, nobody has moved it
+            taken |= {each.machine.address for each in self.world.processes}
         free = [
             host for host in HOSTS[:-1] if host not in taken and self.world.machines[host].is_on
         ]

@@ -5,17 +5,26 @@ from dataclasses import dataclass
 OLD, OLD_PATCHED, NEW, NEW_PATCHED = RELEASES = ("3.5.35", "3.5.36", "3.6.16", "3.6.17")
 HOSTS = tuple(f"192.0.2.{number}" for number in range(10, 30))
 PATRONI_HOST = "192.0.2.100"
+TLS = {
+    "built": ("own", "own", "own", "own", "off", "off", "given", "requested"),
+    "adopted": ("own", "own", "off", "given"),
+    "external": ("off", "given"),
+}
 
 
 @dataclass(frozen=True)
 class Variant:
     origin: str = "built"  # adopted: built by hand, then `adopt`; external: never adopted
-    tls: str = "own"  # off; given: the user provides the certificates
+    tls: str = "own"  # off; given: the user provides the certificates; requested: signs them
     auth: bool = False
     consumers: bool = False
     members: int = 3
     release: str = OLD
     selection: str = "directory"  # -f; --state: with both options; --endpoints
+
+    @property
+    def has_outside_ca(self):
+        return self.tls in ("given", "requested")
 
     @property
     def traits(self):
@@ -36,7 +45,7 @@ def draw_variant(chance):
     selections = ("--endpoints", "-f") if is_external else ("directory", "-f", "--state")
     return Variant(
         origin=origin,
-        tls=chance.choice(("own", "own", "off", "given") if not is_external else ("off", "given")),
+        tls=chance.choice(TLS[origin]),
         auth=chance.random() < 0.3 and not is_external,
         consumers=chance.random() < 0.25 and not is_external,
         members=chance.choice((1, 3, 3, 3, 3, 5)),

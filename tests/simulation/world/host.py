@@ -145,7 +145,11 @@ class MemoryHost:
 
     async def snapshots(self, directory):
         await self.open()
-        return ()
+        return tuple(
+            (hashlib.sha256(file.content).hexdigest(), len(file.content), Path(path).name)
+            for path, file in self.machine.files.items()
+            if path.startswith(f"{directory}/") and path.endswith(".db")
+        )
 
     async def fetch(self, path, into):
         if path not in self.machine.files:

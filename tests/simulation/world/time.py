@@ -1,8 +1,10 @@
 """Virtual time, and an event loop that skips every wait."""
 
 import asyncio
+import socket
 from collections import deque
 from datetime import UTC, datetime
+from ipaddress import ip_address
 
 EPOCH = datetime(2030, 1, 7, 2, tzinfo=UTC).timestamp()
 LONGEST_COMMAND = 3600.0  # seconds
@@ -38,6 +40,10 @@ class VirtualLoop(asyncio.BaseEventLoop):
         else:
             self.world.pass_time(timeout)
         return ()
+
+    async def getaddrinfo(self, host, port, **_):
+        """Simulated hosts have only addresses."""
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (str(ip_address(host)), port))]
 
     def run_in_executor(self, executor, function, *arguments):
         """At once. A job that reads a snapshot while it arrives runs when no task can go on."""

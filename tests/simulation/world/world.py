@@ -2,10 +2,11 @@
 
 import hashlib
 from contextlib import contextmanager
+from datetime import UTC, datetime
 
 from tests.simulation.world import raft
-from tests.simulation.world.database import database_of
-from tests.simulation.world.machine import RESTART_SECONDS, Machine, StartFailed
+from tests.simulation.world.database import database_of, sealed
+from tests.simulation.world.machine import RESTART_SECONDS, File, Machine, StartFailed
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.time import EPOCH
 
@@ -91,6 +92,14 @@ class World:
         content = database_of(store)
         self.databases[hashlib.sha256(content).digest()] = store, source
         return content
+
+    def run_timers(self):
+        """Each running member with a backup timer saves a snapshot on its host."""
+        for process in self.processes:
+            if any(".wants/" in path for path in process.machine.files):
+                name = f"{process.options['name']}-{datetime.fromtimestamp(self.now, UTC):%Y%m%dT%H%M%SZ}"
+                content = sealed(self.database(process.store, "backup"))
+                process.machine.files[f"/var/backups/etcd/prod/{name}.db"] = File(content)
 
     # ---- services ----
 
