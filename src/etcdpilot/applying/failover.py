@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.consumers import read_settings_file, until_it_works
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.consumer_files import look_at_consumer
@@ -52,7 +52,8 @@ async def pause_from(host: ConsumerHost, consumer: ConsumerSpec, context: StepCo
         return  # by an interrupted run, which is recorded, or by the user: then it stays so
     if not why.endswith(NOT_PAUSED):
         raise not_paused(consumer, why)
-    note_paused(context.state, consumer.name)
+    with suppress(SpecError):  # `down` works with a damaged record, and the host has a note too
+        note_paused(context.state, consumer.name)
     await note_on(host, consumer, context, paused=True)
     try:
         await host.do("pausing its automatic failover", patronictl(consumer, PAUSE))

@@ -13,7 +13,7 @@ from pathlib import Path
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, operation_about
-from etcdpilot.model.state.rotation import Rotation
+from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.state.declaring import Family, Note, PairRecords, Record, Stored, Value
 from etcdpilot.state.records import (
     AUTHORITIES,
@@ -118,7 +118,27 @@ class StateFolder:
         """The open ones, also those of earlier releases."""
         own = self.read(OPERATIONS)
         released = (each for _, each in released_operations(self.read))
-        return (*own, *(each for each in released if not operation_about(each.kind, own)))
+        found = (*own, *(each for each in released if not operation_about(each.kind, own)))
+        if operation_about(OperationKind.ROTATION, found) or not (lost := self.lost_rotation()):
+            return found
+        return (*found, OpenOperation.of_rotation(lost))
+
+    def lost_rotation(self) -> Rotation | None:
+        """What the CAs show of a rotation whose record was deleted. Each phase writes the CAs that
+        clients must trust before it changes a host. While members trust both, the old one can sign
+        again, so the first phase also stands for the second."""
+        files = self.names(NEXT_AUTHORITIES)
+        names = tuple(each.removesuffix(".crt") for each in files if each.endswith(".crt"))
+
+        def is_trusted(family: Family) -> bool:
+            own = (self.read(family.pair(name).certificate) or b"" for name in names)
+            first = (each.partition(b"-----END")[0] for each in own)  # without its chain
+            return any(each and each in (self.read(CLIENT_CA) or b"") for each in first)
+
+        if not is_trusted(NEXT_AUTHORITIES):
+            return None
+        trusts_both = is_trusted(AUTHORITIES)
+        return Rotation(RotationPhase.TRUSTING if trusts_both else RotationPhase.RETIRING, names)
 
     def operation(self, subject: OperationKind) -> OpenOperation | None:
         return operation_about(subject, self.operations())

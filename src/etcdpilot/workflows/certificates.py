@@ -16,6 +16,7 @@ from etcdpilot.state.records import IDENTITY, MACHINES
 from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows import looking
+from etcdpilot.workflows.machines import machines_in
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.selected import need_credentials
 
@@ -123,7 +124,7 @@ async def recover_identity(context: ClusterContext) -> None:
 def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:
     """Whether the cluster is about to change from http to https. Its clients need certificates
     before the first member changes."""
-    urls = [url for each in state.read(MACHINES) for url in each["advertise_peer_urls"]]
+    urls = [url for each in machines_in(MACHINES, state) for url in each.advertise_peer_urls]
     has_run = bool(urls) and all(url.startswith("http://") for url in urls)
     has_authorities = bool(all_authorities(state))  # perhaps without their keys
     return has_run and not has_authorities and wanted.issues_certificates

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import sys
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 
 from etcdpilot.applying.locking import DESTROY, RECOVER, HeldLock, interrupted, locked_hosts
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.model.advice import Command
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.state.directory import LockedState, state_home
 from etcdpilot.state.lock import locked, owner_line
@@ -110,8 +111,10 @@ def way_without_hosts(context: ClusterContext, doing: str) -> Command:
     """The command that goes on without most hosts, and that no open operation refuses."""
     if doing == "destroy" or context.state.is_being_destroyed:
         return DESTROY
-    restore = begun(context.state)
-    return replace(Command.recorded(restore.verb), again=True) if restore else RECOVER
+    with suppress(SpecError):  # a damaged record: the commands that depend on it report that
+        if restore := begun(context.state):
+            return replace(Command.recorded(restore.verb), again=True)
+    return RECOVER
 
 
 def keep_findings(context: LockedContext) -> None:

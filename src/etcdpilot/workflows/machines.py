@@ -8,25 +8,41 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import Text
 from etcdpilot.rendering import first_release
-from etcdpilot.rendering.guard import guard_path
-from etcdpilot.rendering.local_script import script_path
+from etcdpilot.state.declaring import Record
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.records import LEFT, LOGINS, MACHINES
+from etcdpilot.state.records import LEFT, LOGINS, MACHINES, MachineDocuments
 
 Machines = tuple[MemberSpec, ...]
+
+
+def machines_in(record: Record[MachineDocuments], state: StateFolder) -> Machines:
+    """SpecError if an entry does not describe a member."""
+    try:
+        return tuple(decode(MemberSpec, document) for document in state.read(record))
+    except ValueError as error:
+        path = state.root / record.name
+        raise SpecError(
+            f"{path} is damaged.",
+            why=f"It is not a valid record: {error}.",
+            remedy=Remedy(
+                "Delete it. Hosts that the cluster file no longer names are forgotten then:",
+                Command.shell("rm {}", path),
+            ),
+        ) from None
 
 
 def former_machines(wanted: ClusterSpec, state: StateFolder) -> tuple[Machines, Machines]:
     """Machines of members that an earlier cluster file named, and that this one removes or
     replaces; and those of members that still use other ports or addresses."""
     gone, moving = [], []
-    for document in state.read(MACHINES):
-        old = decode(MemberSpec, document)
+    machines_in(LEFT, state)  # every command begins here, and may then rely on both records
+    for old in machines_in(MACHINES, state):
         now = next((each for each in wanted.members if each.name == old.name), None)
         if now is None:
             gone.append(old)
@@ -64,6 +80,10 @@ def first_options_in(machine: dict[str, Any]) -> dict[str, str]:
 
 def first_options_on_disk(member: MemberSpec) -> dict[str, str]:
     """The options of a local member, if the first release has written its files."""
+    from etcdpilot.model.spec.files import Text  # not for `status`, which has the record
+    from etcdpilot.rendering.guard import guard_path
+    from etcdpilot.rendering.local_script import script_path
+
     try:
         guard, script = Path(guard_path(member)).read_text(), Path(script_path(member)).read_text()
     except (OSError, ValueError):
@@ -122,12 +142,12 @@ def note_second_replacement(
     The recorded host is that of the first replaced member. If the new member votes already, it is
     the one that leaves, and it would be looked for on the wrong host.
     """
-    machines = state.read(MACHINES)
-    recorded = next((each for each in machines if each["name"] == now.name), None)
-    if not now.retire or recorded is None or recorded["host"] == now.host:
+    host_before = {each.name: each.host for each in machines_in(MACHINES, state)}.get(now.name)
+    if not now.retire or host_before in (None, now.host):
         return
     if old != now.retire:
-        present = document_of(now)
+        machines, present = state.read(MACHINES), document_of(now)
+        recorded = next(each for each in machines if each["name"] == now.name)
         state.assume(MACHINES, tuple(present if each is recorded else each for each in machines))
         state.assume(LEFT, (*state.read(LEFT), recorded))
     elif host not in (None, now.host):
@@ -138,12 +158,9 @@ def left_machines(wanted: ClusterSpec, state: StateFolder) -> Machines:
     """Those that were out of reach when their members left."""
     hosts = {each.host for each in (*wanted.members, *wanted.former)}
     return tuple(
-        replace(
-            decode(MemberSpec, document),
-            name=MemberRef(document["name"], MemberRole.LEFT, document["host"]),
-        )
-        for document in state.read(LEFT)
-        if document["host"] not in hosts
+        replace(each, name=MemberRef(each.name, MemberRole.LEFT, each.host))
+        for each in machines_in(LEFT, state)
+        if each.host not in hosts
     )
 
 

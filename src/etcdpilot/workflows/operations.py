@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.workflows.bootstrap import settle_bootstrap
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan, PlanningInput
     from etcdpilot.model.spec.cluster import ClusterSpec
+
+STOPPING = Trait.MAY_COST_QUORUM | Trait.SWITCHES_FAILOVER
 
 
 async def plan(context: ClusterContext) -> Plan:
@@ -66,7 +69,10 @@ async def apply(
 
     Raises StalePlanError, after its event, if the cluster is not as the next step expects.
     """
-    recorded = record_identity(context)
+    # Stopping must work whatever else in the state directory is damaged.
+    traits = [each.step.traits for each in agreed.steps]
+    only_stops = all(each & STOPPING and Trait.ENDS_CLUSTER not in each for each in traits)
+    recorded = remember_identity(context.identity) if only_stops else record_identity(context)
     await prepare(context, agreed)  # its work in the background goes on during the imports
     from etcdpilot.applying.engine import carry_out
     from etcdpilot.applying.executor import StepExecutor
@@ -140,7 +146,6 @@ async def stop(context: ClusterContext) -> Plan:
 async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -> Plan:
     """The plan that restarts all members, or `only` these, one at a time, except those that this
     run has restarted."""
-    from etcdpilot.model.steps.step_facts import Trait
     from etcdpilot.planning.commands.restart import restart_plan
 
     restarted = (step for step in context.done if Trait.RESTARTS in step.traits)
