@@ -17,6 +17,8 @@ from etcdpilot.releases.local_binaries import cache_root
 
 MAX_FILES = 200
 PACKAGE = Path(__file__).parents[1]
+# The packages whose code checks a cluster file.
+CHECKING = ("clusterfile", "etcd", "files", "libs", "model")
 
 
 def recall(text: str, folder: Path) -> dict[str, Any] | None:
@@ -47,11 +49,11 @@ def place(text: str, folder: Path) -> Path:
 
 @cache
 def this_code() -> str:
-    """Changes with every edit or installation of etcdpilot. The version is not enough: all commits
-    between two releases have the same."""
+    """Changes with every edit or installation of the code that checks. The version is not enough:
+    all commits between two releases have the same."""
     found = [__version__]
     for folder, folders, names in os.walk(PACKAGE):
-        folders[:] = sorted(set(folders) - {"__pycache__", "features"})
+        folders[:] = CHECKING if folder == str(PACKAGE) else sorted(set(folders) - {"__pycache__"})
         for path in (f"{folder}/{name}" for name in sorted(names)):
             with suppress(OSError):
                 facts = os.stat(path)  # noqa: PTH116  # pathlib takes three times as long

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
+from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
@@ -19,15 +20,12 @@ from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.member_refs import earlier, read_member
-from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
-from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.declaring import PairRecords
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.passphrases import is_sealed
-from etcdpilot.state.paused import paused_programs
 from etcdpilot.state.records import (
     CLIENT_CA,
     FORMER,
@@ -40,9 +38,11 @@ from etcdpilot.state.records import (
     Identity,
     damaged,
 )
-from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities, beside_place, ended_rotation
 from etcdpilot.state.users import root_passwords
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.certificates import CertificateFacts
 
 _FACTS: dict[str, AuthorityKept] = {}
 
@@ -55,6 +55,9 @@ def remember_identity(identity: Identity) -> RecordedState:
 
 def remember(state: StateFolder, identity: Identity) -> RecordedState:
     """Everything that a plan needs."""
+    from etcdpilot.state.clients import issued_clients  # `status` needs none of these
+    from etcdpilot.state.paused import paused_programs
+    from etcdpilot.state.restores import begun
 
     facts = operator(state)
     return replace(
@@ -194,8 +197,7 @@ def password_remedy(file: Path) -> Remedy:
 
 def former_ids(state: StateFolder) -> frozenset[str]:
     """Like `RecordedState.former_ids`."""
-
-    identity = state.identity()
+    identity = state.identity() if state.was_restored else None
     if identity is None:
         return frozenset()
     return replace(remember_identity(identity), former=state.read(FORMER)).former_ids

@@ -10,8 +10,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.model.spec.files import FileSpec, Text
-from etcdpilot.rendering.guard import GUARD
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
@@ -38,9 +36,9 @@ def with_its_timers(wanted: ClusterSpec, names: Collection[str]) -> ClusterSpec:
 
 def with_present_guard(plan: Plan) -> Plan:
     """Its saved plan, with today's guard.sh in place of its own."""
-    from etcdpilot.model.steps.steps import (
-        WriteFiles,  # slow to import, and `status` needs no steps
-    )
+    from etcdpilot.model.spec.files import FileSpec, Text  # `status` needs none of these
+    from etcdpilot.model.steps.steps import WriteFiles
+    from etcdpilot.rendering.guard import GUARD
 
     def renewed(file: FileSpec) -> FileSpec:
         is_guard = isinstance(file.content, Text) and file.content.sha256 == GUARD_SHA256

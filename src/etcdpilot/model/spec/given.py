@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import hashlib
+from typing import TYPE_CHECKING
 
 from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.findings import Finding
-from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
-from etcdpilot.model.spec.files import FileObservation, ProvidedFile
+
+if TYPE_CHECKING:
+    from etcdpilot.model.findings import Finding
+    from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+    from etcdpilot.model.spec.files import FileObservation, ProvidedFile
 
 IMPORTED = "imported"  # the folder of the state directory for certificates from `pki import`
 OPERATOR_PAIR = "operator"  # the client certificate of etcdpilot

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
-from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.spec.given import NOTHING_GIVEN, GivenObservation
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.rotation import Rotation
 
 if TYPE_CHECKING:
+    from etcdpilot.model.spec.certificates import CertificateFacts
     from etcdpilot.model.state.restoring import Former
 
 
