@@ -180,7 +180,7 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> AsyncIter
         yield on
     is_compared = all(hashes.get(name) for name in step.members)
     health = await prove(context.connection, nonce=restore.cluster_id, compare=not is_compared)
-    require_healthy(health, step.members)
+    require_healthy(health, step.members, restore.verb)
     note_restore(context.state, restore.moved_on(done=True))
     delete_copies(context.state)
 
@@ -271,12 +271,15 @@ async def compact(revision: int, seconds: float, context: StepContext) -> None:
         return  # the restore has already marked this revision as compacted
 
 
-def require_healthy(found: Health, members: tuple[str, ...]) -> None:
+def require_healthy(found: Health, members: tuple[str, ...], verb: str) -> None:
     """Members that were left out, because their machines are gone, need not answer."""
     failed = [proof for proof in found.proofs if not proof.holds and proof.where in ("", *members)]
     if failed:
         raise ClusterFailed(
             "The restored cluster failed a check.",
-            why="\n".join(f"{proof.title}: " + str(proof.why) for proof in failed),
-            remedy=Remedy("Solve this, then run this again to continue:", Command("restore")),
+            remedy=Remedy(
+                *(f"{proof.title}: " + proof.why for proof in failed),
+                "Solve this, then run this again to continue:",
+                Command.recorded(verb),
+            ),
         )

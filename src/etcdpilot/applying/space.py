@@ -173,6 +173,8 @@ async def prove_write(step: ProveWrite, context: StepContext) -> None:
     if failed := [proof for proof in found.proofs if not proof.holds]:
         raise ClusterFailed(
             "The cluster is not healthy yet.",
-            why="\n".join(f"{proof.title}: " + str(proof.why) for proof in failed),
-            remedy="Solve this, then run this again.",
+            remedy=Remedy(
+                *(f"{proof.title}: " + proof.why for proof in failed),
+                "Solve this, then run this again.",
+            ),
         )

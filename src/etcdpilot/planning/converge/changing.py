@@ -206,8 +206,11 @@ def start_stopped_members(
         for name, each in changes.items()
         if observed.membership.state_of(name) is MemberState.DOWN
     }
-    # A member without its data keeps its release, too: its disk may only be missing.
-    yield from install_steps(wanted, observed, behind(inputs))
+    # A member without its data keeps its release, too: its disk may only be missing. But the
+    # source may lack that release by now, which must not keep the others from starting.
+    installs, lost = tuple(install_steps(wanted, observed, behind(inputs))), lost_data(inputs)
+    later = tuple(step for step in installs if lost.keys() >= set(step.members))
+    yield from (step for step in installs if step not in later)
     for name, place in data_elsewhere(wanted, observed).items():
         if observed.membership.state_of(name) is MemberState.DOWN:
             yield MoveData(
@@ -222,6 +225,7 @@ def start_stopped_members(
         )
     yield from stop_outdated(inputs, silent, had)
     yield from start_steps(inputs)
+    yield from later
 
 
 def stop_outdated(
