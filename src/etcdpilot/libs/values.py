@@ -53,19 +53,31 @@ def define(kind: Any) -> Any:
         "__dataclass_fields__": FIELDS,
         "__signature__": SIGNATURE,
     }
-    made = type(kind)(kind.__name__, kind.__bases__, content)
-    compared = [name for name in names if of_field(defaults.get(name), "compare", True)]
-    for method in (
-        *methods(made, names, defaults, attrgetter(*compared) if compared else type),
-        *SHARED,
-    ):
-        if method.__name__ not in kind.__dict__:
-            setattr(made, method.__name__, method)
+    ignored = [name for name, each in defaults.items() if not of_field(each, "compare", True)]
+    compared = [name for name in names if name not in ignored]
+    methods = SHARED | comparing(attrgetter(*compared) if compared else type)
+    made = type(kind)(kind.__name__, kind.__bases__, methods | content)
+    if "__init__" not in content:
+        made.__init__ = initializer(made, names, defaults)
     return made
 
 
-def methods(made: Any, names: tuple[str, ...], defaults: dict[str, Any], values: Any) -> Any:
-    """Those that differ between classes."""
+def comparing(values: Any) -> dict[str, Any]:
+    """The methods that compare instances by their `values`."""
+
+    def __eq__(self: Any, other: object) -> bool:
+        if other.__class__ is not self.__class__:
+            return NotImplemented
+        return bool(values(self) == values(other))
+
+    def __hash__(self: Any) -> int:
+        return hash(values(self))
+
+    return {"__eq__": __eq__, "__hash__": __hash__}
+
+
+def initializer(made: Any, names: tuple[str, ...], defaults: dict[str, Any]) -> Any:
+    """`__init__`, which needs the slots of the finished class."""
     write = [getattr(made, name).__set__ for name in names]
     count, checked = len(names), hasattr(made, "__post_init__")
     simple = not checked and not any(isinstance(each, Field) for each in defaults.values())
@@ -81,15 +93,7 @@ def methods(made: Any, names: tuple[str, ...], defaults: dict[str, Any], values:
         if checked:
             self.__post_init__()
 
-    def __eq__(self: Any, other: object) -> bool:
-        if other.__class__ is not self.__class__:
-            return NotImplemented
-        return bool(values(self) == values(other))
-
-    def __hash__(self: Any) -> int:
-        return hash(values(self))
-
-    return __init__, __eq__, __hash__
+    return __init__
 
 
 def written_out(names: tuple[str, ...], defaults: dict[str, Any], write: Any) -> Any:
@@ -154,7 +158,7 @@ def __delattr__(self: Any, name: str) -> None:
     raise FrozenInstanceError(f"cannot delete field {name!r}")
 
 
-SHARED = (__repr__, __reduce__, __setattr__, __delattr__)
+SHARED = {each.__name__: each for each in (__repr__, __reduce__, __setattr__, __delattr__)}
 
 
 class Fields:
@@ -164,15 +168,18 @@ class Fields:
         annotations: dict[str, Any] = {}
         for each in reversed(made.__mro__):
             annotations |= inspect.get_annotations(each)
-        # That module takes ten times as long for a class that is frozen or has no description.
+        # That module takes ten times as long for a class that is frozen or has no description,
+        # and twice as long with annotations that are texts.
         content = made.__defaults__ | {
-            "__annotations__": {name: annotations[name] for name in made.__match_args__},
+            "__annotations__": dict.fromkeys(made.__match_args__, object),
             "__module__": made.__module__,
             "__doc__": made.__name__,
         }
         plain: Any = dataclasses.dataclass(init=False, repr=False, eq=False)(
             type(made.__name__, (), content)
         )
+        for name, each in plain.__dataclass_fields__.items():
+            each.type = annotations[name]
         plain.__dataclass_params__.frozen = True
         made.__dataclass_params__ = plain.__dataclass_params__
         made.__dataclass_fields__ = plain.__dataclass_fields__
