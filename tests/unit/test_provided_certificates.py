@@ -88,7 +88,7 @@ def test_old_certificates_may_be_imported_again_together_with_the_new_ones(tmp_p
     chain = (tmp_path / "outside" / "chain.crt").read_bytes()
 
     def signed(owners: tuple[str, ...], ago: timedelta) -> list[tuple[str, bytes]]:
-        made = make_requests(wanted, writing(root), owners)
+        made = make_requests(wanted, writing(root), owners, {}, now)
         return [(each.name, outside.sign(each.path, ago=ago).read_bytes()) for each in made]
 
     def taken(files: list[tuple[str, bytes]]) -> None:

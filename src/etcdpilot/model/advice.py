@@ -18,7 +18,7 @@ from functools import partial
 from typing import Any
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.selection import GROUPS, Selection
+from etcdpilot.model.selection import GROUPS, NOT_FINISHED_BY_APPLY, Selection
 from etcdpilot.model.sentences import clean
 
 INDENT = "    "
@@ -58,6 +58,7 @@ class Command:
     again: bool = False  # if the user has just run this verb, what they gave is repeated
     selects: bool = True  # False: it needs no cluster, such as for a backup in a file
     final: bool = False  # it fits the release of this cluster: see `model/spec/upgrade_first.py`
+    resumes: bool = False  # `apply`, or the running command if `apply` would not finish that
 
     def __init__(self, template: str = "", /, *values: object, **fields: Any) -> None:
         words = tuple(words_of(template, values))
@@ -104,6 +105,8 @@ class Command:
         """All words. The options that select the cluster come before the command's own."""
         if not self.ours:
             return self.words
+        if self.resumes and selection.verb in NOT_FINISHED_BY_APPLY:
+            return replace(Command.recorded(selection.verb), again=True).selected(selection)
         end = next((i for i, each in enumerate(self.words) if ends_options(each)), len(self.words))
         own, rest = self.words[:end], self.words[end:]
         first = next((i for i, each in enumerate(own) if is_option(each)), end)

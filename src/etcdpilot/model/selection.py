@@ -21,6 +21,11 @@ TAKE_NO_CLUSTER = frozenset(
     | {"pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"}
     | {"state new-key"}
 )
+# If one of these is refused, `apply` does not do its work later: it has recorded nothing yet.
+NOT_FINISHED_BY_APPLY = frozenset(
+    {"member add", "member remove", "member replace", "member update", "migrate", "recover quorum"}
+    | {"restore", "upgrade", "upkeep run"}
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,6 +49,8 @@ class CertificateInput:
 
     @property
     def issuer(self) -> IssuedBy:
+        if (given := self.wanted.tls.issuer.provided_files) and given.imported:
+            return IssuedBy.REQUEST
         return IssuedBy.of(self.wanted.tls.issuer.issues_here)
 
     def trusted(self, name: str) -> bytes:

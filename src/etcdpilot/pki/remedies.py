@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import Enum
 
-from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.advice import Advice, Command, Remedy
 
 RENEW = Command("pki renew")
 APPLY = Command("apply")
@@ -15,6 +15,7 @@ class IssuedBy(Enum):
 
     ETCDPILOT = "etcdpilot"
     USER = "user"  # etcdpilot gets the files from the user
+    REQUEST = "request"  # the user has the requests of etcdpilot signed
     OTHER = "other"  # etcdpilot does not manage the cluster
     UNKNOWN = "unknown"
 
@@ -30,6 +31,11 @@ def issue_again(issuer: IssuedBy, what: str = "Issue it again", command: Command
             return f"{what}: " + command
         case IssuedBy.USER:
             return f"{what}, replace the old files, and run: " + APPLY
+        case IssuedBy.REQUEST:
+            request, import_ = Command("pki request"), Command("pki import FILES…")
+            return Remedy(
+                f"{what}. Have its request signed, and import it:", request, import_, APPLY
+            )
         case IssuedBy.OTHER:
             return f"{what}, and replace the old files. No restart is needed."
         case IssuedBy.UNKNOWN:
@@ -37,7 +43,7 @@ def issue_again(issuer: IssuedBy, what: str = "Issue it again", command: Command
 
 
 def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice:
-    if issuer in (IssuedBy.USER, IssuedBy.OTHER):
+    if issuer in (IssuedBy.USER, IssuedBy.REQUEST, IssuedBy.OTHER):
         return (
             "Create a new authority. First let all members and clients trust both, then issue all certificates from the "
             "new one."

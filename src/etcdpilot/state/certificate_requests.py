@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from etcdpilot.state.declaring import Record
+from etcdpilot.state.declaring import Family, Record
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import IMPORTED, REQUESTS
 
@@ -24,6 +24,14 @@ class RequestFolder:
     def pair(self, name: str) -> tuple[bytes, bytes] | None:
         """(certificate, key) in use."""
         return self._both(*IMPORTED.pair(name))
+
+    def waiting(self) -> list[str]:
+        """The names of all requests."""
+        return self._names(REQUESTS, ".csr")
+
+    def imported(self) -> list[str]:
+        """The names of all certificates with a key."""
+        return self._names(IMPORTED, ".key")
 
     def path(self, name: str) -> Path:
         return self.state.root / REQUESTS[f"{name}.csr"].name
@@ -46,6 +54,10 @@ class RequestFolder:
 
     def write_authority(self, role: str, certificates: bytes) -> None:
         self.state.write(IMPORTED[f"{role}.crt"], certificates)
+
+    def _names(self, family: Family, suffix: str) -> list[str]:
+        files = self.state.names(family)
+        return [each.removesuffix(suffix) for each in files if each.endswith(suffix)]
 
     def _both(self, *records: Record[bytes | None]) -> tuple[bytes, bytes] | None:
         first, second = map(self.state.read, records)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,20 +11,23 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.spec.certificates import CertificateSpec, Purpose
+from etcdpilot.model.spec.certificates import CertificateSpec, Purpose, split_hosts
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.given import GivenFiles
+from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles
 from etcdpilot.observing.given_certificates import PairUse, authority_findings, look_at_pair, uses
 from etcdpilot.rendering.certificate_files import wanted_requests
 from etcdpilot.state.certificate_requests import RequestFolder
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.workflows import opening
+from etcdpilot.workflows.future_members import Addresses, future_addresses, with_addresses
 
 if TYPE_CHECKING:
     from cryptography import x509
 
     from etcdpilot.workflows.selected import SelectedCluster
+
+WAS_MISSING = "it was missing"
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,45 +54,76 @@ def require_requested(wanted: ClusterSpec) -> GivenFiles:
 
 
 def make_requests(
-    wanted: ClusterSpec, state: LockedState, owners: tuple[str, ...]
+    wanted: ClusterSpec,
+    state: LockedState,
+    owners: tuple[str, ...],
+    addresses: Addresses,
+    now: datetime,
 ) -> tuple[SigningRequest, ...]:
-    """All open requests. Creates those that are missing, or that do not match the cluster file.
+    """All open requests. Creates those for certificates that are missing, expire soon, or do not
+    match the cluster file.
 
-    With `owners` (members, or `operator`), their requests are created again, with new keys.
+    With `owners` (members, or `operator`) or `addresses`, only their requests, with new keys.
     """
     require_requested(wanted)
-    all_of_them = tuple(wanted_requests(wanted))
-    if unknown := sorted(set(owners) - {owner for owner, _, _ in all_of_them}):
-        known = ", ".join(dict.fromkeys(owner for owner, _, _ in all_of_them))
-        raise SpecError(f"{', '.join(unknown)} is not a member.", remedy=f"Use one of {known}.")
     folder = RequestFolder(state)
-    chosen = (each for each in all_of_them if not owners or each[0] in owners)
+    if not owners and not addresses:
+        return tuple(open_requests(wanted, folder, now))
+    if OPERATOR_PAIR in addresses:
+        raise SpecError(
+            f"The certificate of {OPERATOR_PAIR} is a client certificate, which has no addresses.",
+            remedy=Remedy("Request it by its name:", Command("pki request {}", OPERATOR_PAIR)),
+        )
+    all_of_them = tuple(wanted_requests(with_addresses(wanted, addresses)))
+    known = dict.fromkeys(owner for owner, _, _ in all_of_them)
+    if unknown := sorted(set(owners) - set(known)):
+        raise SpecError(
+            f"{', '.join(unknown)} is not a member.",
+            remedy=Remedy(
+                f"Use one of {', '.join(known)}. For a member that you will add, name its host:",
+                Command("pki request --address NAME=HOST"),
+            ),
+        )
     return tuple(
-        made for _, name, spec in chosen if (made := make(name, spec, folder, asked=bool(owners)))
+        make(name, spec, folder, "you asked for a new one")
+        for owner, name, spec in all_of_them
+        if owner in owners or owner in addresses
     )
 
 
-def make(
-    name: str, spec: CertificateSpec, folder: RequestFolder, *, asked: bool
-) -> SigningRequest | None:
+def open_requests(
+    wanted: ClusterSpec, folder: RequestFolder, now: datetime
+) -> Iterator[SigningRequest]:
+    """A waiting request keeps the addresses that are not in the cluster file."""
+    from etcdpilot.pki.reading import request_facts
+
+    future = with_addresses(wanted, future_addresses(wanted, folder, folder.waiting()))
+    present = {name: spec for _, name, spec in wanted_requests(wanted)}
+    for _, name, future_spec in wanted_requests(future):
+        spec, waiting = present.get(name, future_spec), folder.request(name)
+        if waiting is not None:
+            hosts = request_facts(waiting[0]).hosts
+            if name not in present or set(hosts) > set(spec.hosts):
+                dns_names, ip_addresses = split_hosts(hosts)
+                spec = replace(spec, dns_names=dns_names, ip_addresses=ip_addresses)
+            yield make(name, spec, folder, "")
+        elif name in present and (why := why_needed(folder.pair(name), spec, now)):
+            yield make(name, spec, folder, why)
+
+
+def make(name: str, spec: CertificateSpec, folder: RequestFolder, why: str) -> SigningRequest:
+    """A waiting request keeps its key, because the CA may be signing it."""
     from etcdpilot.pki.authority import make_request
     from etcdpilot.pki.keys import load_key
 
-    waiting, there = folder.request(name), folder.pair(name)
+    key, waiting = None, folder.request(name)
     if waiting is not None and asks_for(waiting[0], spec):
         return SigningRequest(name, folder.path(name), spec, "")
-    key = None
     if waiting is not None:
-        why = "the cluster file has changed"
+        why = why or "the cluster file has changed"
         key = load_key(waiting[1], source=f"{name}.key")
-    elif there is None:
-        why = "it was missing"
-    elif asked:
-        why = "you asked for a new one"
-    else:
-        why = lacks(there[0], spec)
-        if not why:
-            return None
+    elif folder.pair(name) is None:
+        why = WAS_MISSING
     folder.write_request(name, *make_request(spec, key))
     return SigningRequest(name, folder.path(name), spec, why)
 
@@ -106,23 +140,35 @@ def asks_for(request: bytes, spec: CertificateSpec) -> bool:
     )
 
 
-def lacks(certificate: bytes, spec: CertificateSpec) -> str:
-    """The names that are missing in an installed certificate, as a text; empty if it is
-    complete."""
+def why_needed(pair: tuple[bytes, bytes] | None, spec: CertificateSpec, now: datetime) -> str:
+    """Why the imported certificate needs a successor; empty if it does not."""
+    from etcdpilot.pki.checks import CertificateContext, lifetime
     from etcdpilot.pki.reading import read_certificate
+    from etcdpilot.pki.remedies import IssuedBy
 
-    missing = sorted(set(spec.hosts) - set(read_certificate(certificate).hosts))
-    return f"its certificate does not cover {', '.join(missing)}" if missing else ""
+    if pair is None:
+        return WAS_MISSING
+    facts = read_certificate(pair[0])
+    if missing := sorted(set(spec.hosts) - set(facts.hosts)):
+        return f"its certificate does not cover {', '.join(missing)}"
+    ending = next(lifetime(facts, CertificateContext("", IssuedBy.REQUEST), now), None)
+    return f"its certificate {ending.what}" if ending else ""
 
 
 @dataclass(frozen=True, slots=True)
 class ImportedCertificates:
-    """The imported certificates, warnings, and those that are still missing."""
+    """The imported certificates, warnings, and those that are still missing.
+
+    `unusable`: members, or `operator`, with a certificate from before that cannot be used.
+    `future`: members that have got a certificate, and are not in the cluster file.
+    """
 
     names: tuple[str, ...]
     authorities: tuple[str, ...]
     warnings: tuple[Finding, ...]
     missing: tuple[str, ...]
+    unusable: tuple[str, ...]
+    future: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,22 +202,49 @@ def import_certificates(
         role: text or folder.authority(role.replace("_", "-")) for role, text in trusted.items()
     }
     leaves, between = sorted_out(files)
-    found = newest([match(file, leaf, wanted, folder) for file, leaf in leaves])
-    texts = texts_in_use(wanted, folder) | {
-        given.of(role): text for role, text in authorities.items()
-    }
-    pairs = list(uses(wanted, given))
+    names = [*folder.waiting(), *folder.imported()]
+    future = with_addresses(wanted, future_addresses(wanted, folder, names))
+    found = newest([match(file, leaf, future, folder) for file, leaf in leaves])
+    before = texts_in_use(future, given, folder)
+    texts = before | {given.of(role): text for role, text in authorities.items()}
+    arriving = {f"imported/{each.name}.crt" for each in found}
+    pairs = [
+        use
+        for use in uses(future, given)
+        if use.owner in (*wanted.names, OPERATOR_PAIR) or use.certificate in arriving
+    ]
     for each in found:
         for path, text in handed_in(each, pairs, authorities, between):
             texts[path] = text
-    warnings = judged(given, pairs, texts, state.root, now)
+    # An import makes nothing worse for a certificate that is unusable already, and stays as it is.
+    unusable = [
+        use
+        for use in pairs
+        if before[use.certificate] is not None
+        and before[use.certificate] == texts[use.certificate]
+        and is_unusable(use, before, state.root, now)
+        and is_unusable(use, texts, state.root, now)
+    ]
+    warnings = judged(given, (use for use in pairs if use not in unusable), texts, state.root, now)
     for each in found:
         folder.write_pair(each.name, texts[f"imported/{each.name}.crt"] or b"", each.key)
     taken = tuple(role.replace("_", "-") for role, text in trusted.items() if text)
     for role in taken:
         folder.write_authority(role, authorities[role.replace("-", "_")] or b"")
     missing = tuple(name for _, name, _ in wanted_requests(wanted) if folder.pair(name) is None)
-    return ImportedCertificates(tuple(each.name for each in found), taken, warnings, missing)
+    present = (*wanted.names, OPERATOR_PAIR)
+    return ImportedCertificates(
+        tuple(each.name for each in found),
+        taken,
+        warnings,
+        missing,
+        unusable=tuple(dict.fromkeys(use.owner for use in unusable if use.owner in present)),
+        future=tuple(dict.fromkeys(use.owner for use in pairs if use.owner not in present)),
+    )
+
+
+def is_unusable(use: PairUse, texts: dict[str, bytes | None], root: Path, now: datetime) -> bool:
+    return any(each.stops for each in look_at_pair(use, texts, root, now).findings)
 
 
 def newest(found: list[SignedLeaf]) -> list[SignedLeaf]:
@@ -253,8 +326,13 @@ def handed_in(
     yield key, found.key
 
 
-def texts_in_use(wanted: ClusterSpec, folder: RequestFolder) -> dict[str, bytes | None]:
-    texts: dict[str, bytes | None] = {}
+def texts_in_use(
+    wanted: ClusterSpec, given: GivenFiles, folder: RequestFolder
+) -> dict[str, bytes | None]:
+    texts = {
+        given.client_ca: folder.authority("client-ca"),
+        given.peer_ca: folder.authority("peer-ca"),
+    }
     for _, name, _ in wanted_requests(wanted):
         certificate, key = folder.pair(name) or (None, None)
         texts |= {f"imported/{name}.crt": certificate, f"imported/{name}.key": key}
@@ -295,10 +373,12 @@ def judged(
 
 
 async def request_certificates(
-    chosen: SelectedCluster, owners: tuple[str, ...]
+    chosen: SelectedCluster, owners: tuple[str, ...], addresses: Addresses
 ) -> tuple[SigningRequest, ...]:
-    with locked(StateFolder(chosen.state), "pki request", datetime.now(UTC)) as state:
-        return make_requests(await with_present_addresses(chosen, state), state, owners)
+    now = datetime.now(UTC)
+    with locked(StateFolder(chosen.state), "pki request", now) as state:
+        wanted = await with_present_addresses(chosen, state)
+        return make_requests(wanted, state, owners, addresses, now)
 
 
 async def import_signed(

@@ -19,6 +19,7 @@ from tests.etcd_versions import Etcd, usual_lines
 from tests.extent import LONG
 from tests.local.changing import Cluster, reserve_port_pairs
 from tests.outside_ca import OutsideCa
+from tests.simulation.advice import suggestions
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(180)]
 LINES = usual_lines()
@@ -222,6 +223,29 @@ def test_another_signer_takes_over_with_a_rotation(cluster: Corporate, newest: E
     with cluster.under_load():
         cluster.run("pki", "rotate-ca", "--yes")
     assert cluster.is_healthy() and cluster.has_nothing_to_do()
+
+
+def test_a_new_member_joins_after_the_request_that_its_refusal_prints(
+    cluster: Corporate, newest: Etcd
+):
+    outside = cluster.write(newest, "  certificates: requested", "a")
+
+    def import_signed() -> None:
+        signed = [str(outside.sign(path)) for path in (cluster.state / "requests").glob("*.csr")]
+        cluster.run("pki", "import", "--ca", "pki/root.crt", "pki/intermediate.crt", *signed)
+
+    cluster.run("pki", "request")
+    import_signed()
+    cluster.run("apply", "--yes")
+    client, peer = map(str, cluster.ports[1])
+    refused = cluster.run(
+        "member", "add", "b", "--client-port", client, "--peer-port", peer, "--yes", code=3
+    )
+    request, _, again = suggestions(refused.err, complete=True)
+    cluster.run(*request)
+    import_signed()
+    cluster.run(*again, "--yes")
+    assert len(cluster.members()) == 2 and cluster.is_healthy() and cluster.has_nothing_to_do()
 
 
 def test_requests_are_signed_elsewhere_and_wrong_answers_are_not_taken_in(

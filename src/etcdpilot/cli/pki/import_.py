@@ -22,6 +22,7 @@ from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.reading import is_stream
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.certificate_requests import ImportedCertificates
@@ -77,8 +78,27 @@ def import_as_text(taken: ImportedCertificates) -> Remedy:
     trusted = [*(f"the certificate of {name}" for name in taken.names), *taken.authorities]
     lines.append(f"Imported: {', '.join(trusted)}.")
     if taken.missing:
-        return Remedy(*map(clean, lines), clean(f"Still missing: {', '.join(taken.missing)}."))
-    return Remedy(*map(clean, lines), "Nothing is missing. To install them:", Command("apply"))
+        lines.append(f"Still missing: {', '.join(taken.missing)}.")
+    told = Remedy(*map(clean, lines))
+    if taken.unusable:
+        return Remedy(
+            told,
+            clean(
+                f"Certificates of {listed(taken.unusable)} still cannot be used. Have these requests signed too:"
+            ),
+            Command("pki request {}", taken.unusable),
+        )
+    if taken.missing:
+        return told
+    if taken.future:
+        return Remedy(
+            told, clean(f"Now repeat the command that adds {listed(taken.future)} to the cluster.")
+        )
+    return Remedy(
+        told,
+        "Nothing is missing. If a command was refused without them, repeat it. Otherwise install them:",
+        Command("apply"),
+    )
 
 
 def import_as_json(taken: ImportedCertificates) -> str:
@@ -86,6 +106,7 @@ def import_as_json(taken: ImportedCertificates) -> str:
         "imported": list(taken.names),
         "authorities": list(taken.authorities),
         "missing": list(taken.missing),
+        "unusable": list(taken.unusable),
         "warnings": [
             {"rule": each.rule, "name": Path(each.where).stem, "what": each.what, "why": each.why}
             for each in taken.warnings

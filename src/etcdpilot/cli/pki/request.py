@@ -34,18 +34,44 @@ if TYPE_CHECKING:
     metavar="DIR",
     help="Copy the requests to this directory.",
 )
-def request(call: Invocation, names: tuple[str, ...], out: Path | None) -> None:
+@click.option(
+    "--address",
+    "addresses",
+    multiple=True,
+    metavar="NAME=HOST",
+    help="Request certificates for a member that you will add on this host, or move to it. Can be repeated.",
+)
+def request(
+    call: Invocation, names: tuple[str, ...], out: Path | None, addresses: tuple[str, ...]
+) -> None:
     """Create keys, and certificate requests for an authority outside etcdpilot.
 
     The keys stay in the state directory. NAME is a member that needs new keys and requests, or
-    `operator` for etcdpilot's own client certificate.
+    `operator` for etcdpilot's own client certificate. Without NAME, it requests the certificates
+    that are missing or expire soon.
     """
     from etcdpilot.workflows.certificate_requests import request_certificates
 
-    made = asyncio.run(request_certificates(call.select_cluster(), names))
+    by_member = read_addresses(addresses)
+    made = asyncio.run(request_certificates(call.select_cluster(), names, by_member))
     if out is not None:
         made = tuple(copy_request(each, out) for each in made)
     click.echo(requests_as_json(made) if call.wants_json else shown(requests_as_text(made)))
+
+
+def read_addresses(arguments: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
+    from etcdpilot.clusterfile import fields
+
+    by_member: dict[str, tuple[str, ...]] = {}
+    for argument in arguments:
+        name, equals, host = argument.partition("=")
+        try:
+            if not equals:
+                raise ValueError("write NAME=HOST, such as etcd-3=10.0.1.13")
+            by_member[name] = (*by_member.get(fields.name(name), ()), fields.certificate_name(host))
+        except ValueError as error:
+            raise click.BadParameter(f"{error}.", param_hint="--address") from None
+    return by_member
 
 
 def copy_request(made: SigningRequest, folder: Path) -> SigningRequest:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import PurePosixPath
 
 from etcdpilot.libs.pem import mentions_key
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
@@ -18,6 +20,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.certificate_files import client_authority
 
 UNTOUCHED = "Nothing was changed."
+EXPIRY = "TLS-001"
 
 
 def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
@@ -36,10 +39,11 @@ def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 finding.why,
                 remedy_for_authority(given),
             )
-    for pair in recorded.given.pairs:
-        stopping = [finding for finding in pair.findings if finding.stops]
-        if stopping:
-            yield refusal(pair, stopping, given)
+    unusable = [pair for pair in recorded.given.pairs if stopping_findings(pair)]
+    if given.imported and unusable:
+        yield needs_requests(unusable, recorded.given.pairs)
+    else:
+        yield from (refusal(pair, issue_again(pair)) for pair in unusable)
     if recorded.given.breaks:
         yield crossing(
             recorded.given.breaks, answers=isinstance(inputs.observed.etcd.members, Known)
@@ -185,19 +189,53 @@ def nothing_imported() -> Refusal:
     )
 
 
-def refusal(pair: GivenPair, stopping: list[Finding], given: GivenFiles) -> Refusal:
-    """One for each certificate, with all its problems."""
-    first, *others = stopping
+def stopping_findings(pair: GivenPair) -> list[Finding]:
+    return [finding for finding in pair.findings if finding.stops]
+
+
+def uncovered(pair: GivenPair) -> list[str]:
+    covered = pair.facts.hosts if pair.facts else ()
+    return [host for host in pair.hosts if host not in covered]
+
+
+def needs_requests(unusable: list[GivenPair], pairs: tuple[GivenPair, ...]) -> Refusal:
+    """One for all certificates, so that the CA is asked once, also for those that expire soon.
+
+    The request names the missing addresses: a refused command has not written them to the cluster
+    file.
+    """
+    missing = dict.fromkeys((pair.owner, host) for pair in unusable for host in uncovered(pair))
+    expiring = (pair for pair in pairs if any(each.rule == EXPIRY for each in pair.findings))
+    owners = dict.fromkeys(pair.owner for pair in (*unusable, *expiring))
+    request = Command(
+        "pki request {}", [owner for owner in owners if owner not in dict(missing.keys())]
+    )
+    remedy = Remedy(
+        "Have new requests signed, import the certificates, and continue:",
+        request.option("--address", *(f"{owner}={host}" for owner, host in missing)),
+        Command("pki import FILES…"),
+        Command("apply", resumes=True),
+    )
+    _, *others = dict.fromkeys(PurePosixPath(pair.path).stem for pair in unusable)
+    more = f"Also missing or unusable: {', '.join(others)}." if others else ""
+    members = tuple(dict.fromkeys(pair.owner for pair in unusable))
+    return replace(refusal(unusable[0], remedy, more), members=members)
+
+
+def refusal(pair: GivenPair, remedy: Advice, more: str = "") -> Refusal:
+    """With all problems of one certificate."""
+    first, *others = stopping_findings(pair)
     why = [
         first.why,
         *(f"Also, {subject(pair, each)} {each.what}." for each in others),
+        more,
         UNTOUCHED,
     ]
     pair_name = subject(pair, first)
     return Refusal(
         f"{pair_name[0].upper()}{pair_name[1:]} {first.what}.",
         " ".join(filter(None, why)),
-        remedy(pair, given),
+        remedy,
         members=(pair.owner,),
     )
 
@@ -237,14 +275,8 @@ def subject(pair: GivenPair, finding: Finding) -> str:
     )
 
 
-def remedy(pair: GivenPair, given: GivenFiles) -> Advice:
+def issue_again(pair: GivenPair) -> Advice:
     for_hosts = f" for {', '.join(pair.hosts)}" if pair.hosts else ""
-    if given.imported:
-        return Remedy(
-            f"Have its request signed{for_hosts}, then import it:",
-            Command("pki request {}", pair.owner),
-            Command("pki import FILE"),
-        )
     return f"Have it issued again{for_hosts}, with its key beside it, and run this again."
 
 
