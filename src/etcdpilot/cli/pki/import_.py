@@ -96,7 +96,7 @@ def import_as_text(taken: ImportedCertificates) -> Remedy:
         )
     return Remedy(
         told,
-        "Nothing is missing. If a command was refused without them, repeat it. Otherwise install them:",
+        "Nothing is missing. Repeat the command that needed them, or install them:",
         Command("apply"),
     )
 
