@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.certificates import CertificateSpec, Purpose, split_hosts
@@ -81,7 +81,7 @@ def make_requests(
             f"{', '.join(unknown)} is not a member.",
             remedy=Remedy(
                 f"Use one of {', '.join(known)}. For a member that you will add, name its host:",
-                Command("pki request --address NAME=HOST"),
+                Command("pki request --address {}", Placeholder("NAME=HOST")),
             ),
         )
     return tuple(
