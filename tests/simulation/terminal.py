@@ -36,6 +36,8 @@ class Keyboard:
     def readline(self):
         question = self.screen.getvalue().rpartition("\n")[2]
         answer = CLUSTER if "name of the cluster" in question else "y"
+        if "address of the host" in question:
+            answer = sys.argv[sys.argv.index("--host") + 1]
         self.screen.write(f"{answer}\n")
         return f"{answer}\n"
 

@@ -1,6 +1,6 @@
 """The shortest forms of random sequences that once ended in a dead end."""
 
-from tests.simulation.actions import fault
+from tests.simulation.actions import edit, fault
 from tests.simulation.health import why_unhealthy
 from tests.simulation.sequence import followable, settle
 from tests.simulation.variants import HOSTS, OLD_PATCHED
@@ -30,3 +30,39 @@ def test_a_full_database_is_repaired_while_a_member_joins(begin):
     fault(user, "fill", 0)
     settle(user)
     assert why_unhealthy(user) == ""
+
+
+def test_a_host_that_a_destruction_has_left_behind_is_freed_for_the_next_cluster(begin):
+    user = begin(tls="given")
+    fault(user, "lose", 0)
+    user.type("destroy --gone etcd-0")
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_a_stopped_cluster_starts_without_a_member_that_has_not_joined(begin):
+    user = begin()
+    user.type("down")
+    edit(user, "members", 0)
+    user.type("up")
+    assert user.world.leader
+
+
+def test_a_restore_names_the_former_host_on_which_an_old_member_runs(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["members"][0]["host"] = HOSTS[3]
+    freeing, again = followable(user, user.type("restore latest"))
+    assert freeing == ("destroy", "--host", HOSTS[0])
+    assert [user.type_literally(words).code for words in (freeing, again)] == [0, 0]
+
+
+def test_a_destruction_also_ends_an_adopted_member_that_returns_with_its_own_files(begin):
+    user = begin(origin="adopted")
+    fault(user, "lose", 0)
+    fault(user, "wipe", 2)
+    user.type("recover quorum --lost etcd-0")
+    user.type("destroy")
+    fault(user, "return", 0)
+    assert user.type("destroy").code == 0
+    assert not user.world.processes

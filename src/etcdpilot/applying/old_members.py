@@ -15,6 +15,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, StalePlanError
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.old_logs import LogEnd
@@ -113,7 +114,7 @@ def outdated(what: str) -> StalePlanError:
 async def require_gone(names: Collection[str], restore: Restore, context: StepContext) -> None:
     """Refused if a member that was stopped, or counts as lost, still listens."""
     listening = await context.connection.listening()
-    refuse_strays({name for name in names if name in listening}, restore)
+    refuse_strays({name for name in names if name in listening}, restore, context)
 
 
 async def require_silence(restore: Restore, context: StepContext) -> None:
@@ -124,10 +125,12 @@ async def require_silence(restore: Restore, context: StepContext) -> None:
         for name, status in observed.statuses
         if isinstance(status, Known) and as_hex(status.value.cluster_id) != restore.cluster_id
     }
-    refuse_strays(strays | {each.name for each in observed.returned}, restore)
+    refuse_strays(strays | {each.name for each in observed.returned}, restore, context)
 
 
-def refuse_strays(names: set[str], restore: Restore) -> None:
+def refuse_strays(names: set[str], restore: Restore, context: StepContext) -> None:
+    used = {member.host for member in context.wanted.members}
+    left = [old.host for old in context.wanted.before if earlier(old.name) in names]
     if names:
         raise Refused(
             f"These old members still run: {', '.join(sorted(names))}. The restored cluster was not started, but the "
@@ -135,6 +138,7 @@ def refuse_strays(names: set[str], restore: Restore) -> None:
             why="All old members must be stopped, because they could join the restored cluster or continue next to it.",
             remedy=Remedy(
                 "Stop them on their hosts, then continue:",
+                *(Command("destroy --host {}", host) for host in left if host not in used),
                 Command.recorded(restore.verb).option("--lost", *restore.lost),
             ),
         )

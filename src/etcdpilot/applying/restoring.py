@@ -116,7 +116,7 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     if listening := left_out & await context.connection.listening():
         hosts = await look_again(restore, context)
         require_none_returned(with_old_data(hosts, restore, context), step.stopping)
-        refuse_strays(listening, restore)
+        refuse_strays(listening, restore, context)
     await stop_leader_last(step.stopping, context)
     await require_gone(step.stopping, restore, context)
     hosts = await look_again(restore, context)

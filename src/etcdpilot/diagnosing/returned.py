@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
 from etcdpilot.model.advice import Command, Remedy
@@ -37,10 +38,11 @@ def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> Remedy:
     """A voter of this cluster whose host has gone back to the old data has lost its own."""
-    if any(role_of(name) is MemberRole.EARLIER for name in names):
+    if earlier := [name for name in names if role_of(name) is MemberRole.EARLIER]:
+        hosts = {each.name: urlsplit(each.url).hostname for each in evidence.members}
         return Remedy(
             "The cluster file has given members other hosts, and `apply` does not touch the old ones. Free each:",
-            Command("destroy --host HOST"),
+            *(Command("destroy --host {}", hosts.get(name) or "HOST") for name in earlier),
         )
     voters = [each.name for each in members_of(evidence) if each.is_voter and each.name in names]
     if not voters:

@@ -41,6 +41,7 @@ from etcdpilot.workflows.unfinished import forget_destruction
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.restoring import Former
     from etcdpilot.workflows.selected import SelectedCluster
 
 ARCHIVE = "destroyed"  # next to the state directories of other clusters
@@ -71,6 +72,7 @@ class Destruction:
 
     gone: frozenset[str]
     only_host: str = ""  # free only this one, which belonged to a former member
+    former: tuple[Former, ...] = ()  # identities of its cluster before restores
     left: dict[str, str] = field(default_factory=dict)
     not_reached: tuple[str, ...] = ()
     still_installed: tuple[str, ...] = ()
@@ -83,7 +85,8 @@ class Destruction:
         context.wanted = context.hosts.wanted = replace(context.wanted, former=former)
         require_known(context.wanted, tuple(self.gone))
         # A machine that missed a restore still has the identity from before it.
-        recorded = replace(remember_identity(context.identity), former=context.state.read(FORMER))
+        identities = self.former or context.state.read(FORMER)
+        recorded = replace(remember_identity(context.identity), former=identities)
         inputs = await looking.look(context, recorded)
         gone = self.gone | self.left.keys()
         self.not_reached = tuple(name for name in inputs.observed.unreachable if name not in gone)
@@ -92,7 +95,13 @@ class Destruction:
             host for name, host in (lost | self.left).items() if name in inputs.observed.unreachable
         )
         self.contained = is_contained(context)
-        found = destroy_plan(inputs, gone, contained=self.contained, only_host=bool(self.only_host))
+        found = destroy_plan(
+            inputs,
+            gone,
+            contained=self.contained,
+            only_host=bool(self.only_host),
+            has_begun=context.state.is_being_destroyed,
+        )
         if not found.steps and not found.refusals:
             require_all_reached(
                 self.not_reached, self.only_host
@@ -107,15 +116,21 @@ class Destruction:
 
 
 async def destroy(
-    path: Path, root: Path, gone: frozenset[str], dialog: Dialog, *, only_host: str = ""
+    path: Path,
+    root: Path,
+    gone: frozenset[str],
+    dialog: Dialog,
+    *,
+    only_host: str = "",
+    former: tuple[Former, ...] = (),
 ) -> Destroyed | None:
-    """Remove the cluster of the file at `path`. None if nothing of it was left. `only_host`: see
-    `free_host`.
+    """Remove the cluster of the file at `path`. None if nothing of it was left. `only_host` and
+    `former`: see `free_host`.
 
     Raises Refused if the user declines, and HostFailed if a host cannot be reached; running it
     again continues.
     """
-    destruction = Destruction(gone, only_host)
+    destruction = Destruction(gone, only_host, former)
     cron_line = StateFolder(root).read(SCHEDULES).cron_line
     known, existed = StateFolder(root).identity() is not None, root.exists()
     change = Change(
@@ -151,10 +166,12 @@ async def free_host(
     """Remove from `host` what a former member of `cluster` has left there. None if that is nothing.
 
     The `chosen` cluster file only tells how to log in, and where files are on hosts. No record of
-    the cluster is needed.
+    the cluster is needed, except to recognize a running member from before a restore.
     """
+    former: tuple[Former, ...] = ()
     if chosen and chosen.wanted.name == cluster and StateFolder(chosen.state).identity():
         refuse_member(chosen.wanted, host)
+        former = StateFolder(chosen.state).read(FORMER)
     with TemporaryDirectory(prefix="etcdpilot-") as scratch:
         file = Path(scratch) / "cluster.yaml"
         text = {
@@ -164,7 +181,8 @@ async def free_host(
             "members": [{"name": "former-member", "host": host}],
         }
         file.write_text(json.dumps(text))
-        return await destroy(file, Path(scratch) / "state", frozenset(), dialog, only_host=host)
+        root = Path(scratch) / "state"
+        return await destroy(file, root, frozenset(), dialog, only_host=host, former=former)
 
 
 def host_settings(path: Path | None) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -69,7 +69,7 @@ def ownership_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield refusal
     names = (name for name in wanted.names if name not in busy)
     if strangers := tuple(sorted(name for name in names if is_of_another_state(name, inputs))):
-        yield of_another_state(wanted, strangers)
+        yield of_another_state(inputs, strangers)
     for member in wanted.members:
         host = inputs.observed.reachable.get(member.name)
         if host is not None and member.name not in busy:
@@ -133,7 +133,8 @@ def is_of_another_state(name: str, inputs: PlanningInput) -> bool:
     )
 
 
-def of_another_state(wanted: ClusterSpec, names: tuple[str, ...]) -> Refusal:
+def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
+    wanted = inputs.wanted
     hosts = "The host of" if len(names) == 1 else "The hosts of"
     from_backup = Remedy(
         "Or take it from the newest backup, with the recovery key:",
@@ -151,9 +152,24 @@ def of_another_state(wanted: ClusterSpec, names: tuple[str, ...]) -> Refusal:
             from_backup if wanted.backup and wanted.backup.recovery_key else "",
             "If it is lost for good, create new authorities:",
             Command("pki rescue --new-ca"),
+            way_to_free(inputs, names),
         ),
         "I1",
         members=names,
+    )
+
+
+def way_to_free(inputs: PlanningInput, names: tuple[str, ...]) -> Advice:
+    """`destroy --gone` leaves hosts behind. Only suggested if they are too few for a quorum, and
+    the others are empty. Otherwise the cluster may work, with only its state directory missing."""
+    wanted, hosts = inputs.wanted, inputs.observed.reachable
+    empty = [name for name in wanted.names if name in hosts and not hosts[name].data.has_member]
+    is_left_behind = len(names) < len(empty) == len(wanted.names) - len(names)
+    if not is_left_behind or not wanted.abilities.uses_ssh:
+        return ""
+    return Remedy(
+        "If that cluster was destroyed while a host could not be reached, free the host:",
+        *(Command("destroy {} --host {}", wanted.name, wanted.machine(n).host) for n in names),
     )
 
 

@@ -32,13 +32,21 @@ WITHOUT: OptOuts = {
 
 
 def destroy_plan(
-    inputs: PlanningInput, gone: frozenset[str], *, contained: bool, only_host: bool = False
+    inputs: PlanningInput,
+    gone: frozenset[str],
+    *,
+    contained: bool,
+    only_host: bool = False,
+    has_begun: bool = False,
 ) -> Plan:
     """`gone`: members whose machines are gone for good. `contained`: all files of the members are
     in the state directory, which is renamed as a whole afterwards. `only_host`: the cluster may
-    keep running without this host."""
+    keep running without this host. `has_begun`: no member can be restarted any more, so an adopted
+    one without etcdpilot's files is stopped and its data renamed, and it keeps its own files."""
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     machines = [each for each in (*wanted.members, *wanted.former) if each.name in hosts]
+    untouched = [each for each in machines if has_begun and is_untouched(wanted, hosts[each.name])]
+    machines = [each for each in machines if each not in untouched]
     if refusals := tuple(refused(inputs, machines, gone)):
         return plan_of(inputs, refusals=refusals, without=WITHOUT)
     ours = [
@@ -46,9 +54,9 @@ def destroy_plan(
         for member in machines
         if is_ours(wanted, member, hosts[member.name], inputs.recorded)
     ]
-    steps = list(stop(wanted, ours, inputs.observed))
+    steps = list(stop(wanted, [*ours, *untouched], inputs.observed))
     if not contained:
-        steps += free(inputs, ours)
+        steps += free(inputs, ours, untouched)
     warnings = (
         *not_reached(inputs.observed, gone),
         *(() if only_host else ownership_warnings(inputs, ours)),
@@ -85,8 +93,11 @@ def stop(wanted: ClusterSpec, ours: list[MemberSpec], observed: Observation) -> 
     yield (StopAndDisable if wanted.abilities.starts_at_boot else StopMembers)(started, why)
 
 
-def free(inputs: PlanningInput, ours: list[MemberSpec]) -> Iterator[Step]:
-    there = [member for member in ours if inputs.observed.reachable[member.name].data.has_member]
+def free(
+    inputs: PlanningInput, ours: list[MemberSpec], untouched: list[MemberSpec]
+) -> Iterator[Step]:
+    hosts = inputs.observed.reachable
+    there = [member for member in (*ours, *untouched) if hosts[member.name].data.has_member]
     platform = platform_of(inputs.wanted)
     data = tuple((member.name, platform.data_place(member)) for member in there)
     for member in ours:  # another cluster there would delete old snapshots
@@ -150,6 +161,7 @@ def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -
         if (
             not host.runs
             or host.is_starting  # alone, it waits for a leader
+            or host.data.cluster_id in inputs.recorded.former_ids  # replaced by a restore
             or not is_ours(wanted, member, host, inputs.recorded)
             or not isinstance(host.marker, Known)
         ):

@@ -94,8 +94,9 @@ def enable_steps(wanted: ClusterSpec, observed: Observation) -> Iterator[EnableS
 
 
 def is_voter_or_unknown(name: str, observed: Observation) -> bool:
-    """New members are enabled when they join, except on a first start."""
-    return not isinstance(observed.etcd.members, Known) or name in observed.membership.voters
+    """New members are enabled when they join, except on a first start, which has no voters yet."""
+    voters = observed.membership.voters
+    return not voters or name in voters
 
 
 def rolling_steps(inputs: PlanningInput, changes: Files, reasons: dict[str, str]) -> Iterator[Step]:
