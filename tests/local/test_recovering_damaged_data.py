@@ -104,7 +104,7 @@ def test_the_log_of_a_member_that_is_left_out_as_damaged_counts_too(cluster: Res
 
     refused = cluster.run("recover", "quorum", "--lost", "etcd-1", "--yes", code=3).err
     assert "the WAL of etcd-1 goes up to index" in " ".join(refused.split())
-    other_data, with_loss = (
+    other_data, _, with_loss = (
         shlex.split(line)[1:] for line in refused.splitlines() if "etcdpilot recover" in line
     )
     assert with_loss[2:] == ["--lost", "etcd-1", "--accept-data-loss"]

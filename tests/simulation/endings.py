@@ -31,12 +31,6 @@ def has_expired_original_certificates(user, _):
     return variant.origin == "adopted" and variant.tls == "own" and is_late
 
 
-def is_blocked_by_an_edit(user, _):
-    needs_repair = lost_hosts(user) or printed(user, r"The data of \S+ in \S+ is missing")
-    is_refused = printed(user, r"✗ (Cannot (restart|remove|add) |.* would leave the cluster)")
-    return user.world.leader and needs_repair and is_refused
-
-
 # Only a person can answer these, and the output asks them.
 QUESTIONS = (
     Ending(
@@ -92,11 +86,5 @@ EXCLUSIONS = (
         "A copy of the state directory from before a restore, a recovery or a CA rotation is not "
         "recognized as outdated.",
         lambda user, _: "state lost" in user.notes and printed(user, "another state directory"),
-    ),
-    Ending(
-        "edit-blocks-repair",
-        "While a member is lost, a change that waits in the cluster file is refused, and with it "
-        "each repair. No message says to take the change back.",
-        is_blocked_by_an_edit,
     ),
 )

@@ -61,6 +61,7 @@ from etcdpilot.planning.converge.membership import (
     removal_warnings,
     unreachable_joiner_refusals,
 )
+from etcdpilot.planning.converge.repair_first import WHOLE, before_other_removals, repair_first
 from etcdpilot.planning.converge.returned import (
     once_set_aside,
     returned_refusals,
@@ -76,14 +77,14 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
     """All steps from the observed to the desired state. After an interruption, a new plan contains
     the remaining steps.
 
-    `waived`: names of checks to skip, REDUCED_REDUNDANCY and ABSENT.
+    `waived`: names of checks to skip, REDUCED_REDUNDANCY, ABSENT and WHOLE.
     """
     wanted, observed, formed = inputs.wanted, inputs.observed, inputs.has_formed
     if (not_ours := plan_of(inputs)).refusals:
         return not_ours
+    about_members = (*returned_refusals(inputs), *membership_refusals(inputs, waived))
     refusals = [
-        *returned_refusals(inputs),
-        *membership_refusals(inputs, waived),
+        *about_members,
         *tls_migration_refusals(inputs),
         *data_refusals(inputs, formed=formed),
         *given_refusals(inputs),
@@ -99,7 +100,10 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
         refusals += source_refusals(inputs)
         refusals += room_refusals(wanted, observed)
     if refusals:
-        return with_way_to_stop_returned(plan_of(inputs, refusals=refusals), inputs)
+        refused = plan_of(inputs, refusals=refusals)
+        if not about_members:
+            refused = repair_first(refused, inputs)
+        return with_way_to_stop_returned(refused, inputs)
     if formed and (renewal := first_renewal(inputs)):
         return renewal
     if formed and would_not_meet(inputs):
@@ -116,6 +120,11 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
     if needs_all_hosts and (unseen := tuple(unreachable_refusals(wanted.names, observed))):
         return plan_of(inputs, refusals=unseen)
     found = plan_of(inputs, steps, last_refusals(inputs, steps, waived), warnings(inputs, steps))
+    if WHOLE in waived and not found.refusals:
+        found = before_other_removals(without_repetition(changing), inputs) or found
+    found = repair_first(found, inputs)
+    if found.continues:
+        steps = tuple(each.step for each in found.steps)
     if found.steps:
         found = replace(
             found,

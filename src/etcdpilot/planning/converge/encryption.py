@@ -20,6 +20,7 @@ from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import data_elsewhere
 from etcdpilot.planning.checks.files import all_changes, without
+from etcdpilot.planning.converge.members import out_of_reach
 from etcdpilot.planning.converge.services import rolling_steps
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.certificate_files import with_certificates
@@ -140,7 +141,9 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         return
     towards = "https" if inputs.wanted.encrypted else "http"
     observed, names = inputs.observed.membership, inputs.wanted.names
-    if joining := sorted((names - observed.names) | (names & observed.learners)):
+    later = {each.name for each in out_of_reach(inputs) if not each.retire}
+    absent = names - observed.names - later
+    if joining := sorted(absent | (names & observed.learners)):
         yield Refusal(
             f"The cluster cannot change to {towards} while {', '.join(joining)} joins.",
             "A member that joins must reach all others at once, but during the change some use http and some https.",

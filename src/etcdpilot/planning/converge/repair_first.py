@@ -1,0 +1,148 @@
+"""Repairs lost members before a change that waits in the cluster file.
+
+A restart, an upgrade or a change of TLS may be refused while a member is lost. With one lost
+member, its replacement comes first in the plan, and makes the rest safe. With several, the repair
+of each would be refused because of the others. So the plan is cut down to the removals, which pass
+the general checks on their own, and the rest is planned afterwards: each command gets one member
+further. Nothing is gained by a join before that, because etcd adds no member while a voter is down.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import Directory, TlsMode
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import MoveLeader, RemoveMember
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.checks.last_runs import running_releases
+from etcdpilot.planning.checks.proof import broken_promise
+from etcdpilot.planning.checks.versions import version_refusals
+from etcdpilot.planning.converge.encryption import (
+    PeerScheme,
+    needs_tls_migration,
+    peer_schemes,
+    tls_migration_refusals,
+)
+from etcdpilot.planning.converge.members import leave
+from etcdpilot.planning.converge.membership import removal_warnings
+
+WHOLE = "whole"  # if waived, a plan may end with its repair although the rest would be safe
+REPAIR_FIRST = "These steps only deal with members that are down. The other changes of the cluster file are planned afterwards."
+
+
+def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
+    """The part of a refused plan that repairs, or else the refusal with the ways to a repair."""
+    if not (refused.refusals and inputs.has_formed and inputs.observed.membership.quorum.holds):
+        return refused
+    if lost_members(inputs) and (steps := removals(inputs)):
+        warnings = (*removal_warnings(inputs, steps), REPAIR_FIRST)
+        if not (repair := plan_of(inputs, steps, warnings=warnings)).refusals:
+            return replace(repair, continues=True)
+    first, *others = refused.refusals
+    ways = (*ways_to_replace(refused, inputs), *ways_to_take_back(inputs))
+    if not ways:
+        return refused
+    return replace(refused, refusals=(replace(first, remedy=Remedy(first.remedy, *ways)), *others))
+
+
+def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan | None:
+    """The steps before a running voter is given up, if they repair. That removal needs a
+    confirmation which only `apply` takes, and `apply` is refused until the repair is done."""
+    head: list[Step] = []
+    for step in steps:
+        if isinstance(step, RemoveMember) and is_given_up(step.member, inputs):
+            break
+        head.append(step)
+    else:
+        return None
+    if head and isinstance(head[-1], MoveLeader):
+        head.pop()
+    if not any(
+        isinstance(each, RemoveMember) and each.member in leaving_down(inputs) for each in head
+    ):
+        return None
+    warnings = (*removal_warnings(inputs, tuple(head)), REPAIR_FIRST)
+    repair = plan_of(inputs, head, warnings=warnings)
+    return None if repair.refusals else replace(repair, continues=True)
+
+
+def is_given_up(name: str, inputs: PlanningInput) -> bool:
+    is_running = inputs.observed.membership.state_of(name) is MemberState.VOTING
+    return is_running and role_of(name) is not MemberRole.RETIRED
+
+
+def lost_members(inputs: PlanningInput) -> tuple[str, ...]:
+    """Voters of the cluster file that cannot be started."""
+    observed, without_data = inputs.observed, lost_data(inputs)
+    return tuple(
+        member.name
+        for member in inputs.wanted.members
+        if observed.membership.state_of(member.name) is MemberState.DOWN
+        and (member.name in observed.unreachable or member.name in without_data)
+    )
+
+
+def leaving_down(inputs: PlanningInput) -> tuple[str, ...]:
+    """Voters that are down, and are removed or replaced."""
+    states = inputs.observed.membership.states
+    return tuple(
+        name
+        for name, state in states
+        if state is MemberState.DOWN and name not in inputs.wanted.names
+    )
+
+
+def removals(inputs: PlanningInput) -> tuple[Step, ...]:
+    """A voter that is down only raises the quorum, so it can leave whatever else is refused. One
+    that is replaced stays if no successor could join, which is so during a change of TLS."""
+    may_join = not needs_tls_migration(inputs)
+    leaving = (
+        name for name in leaving_down(inputs) if may_join or role_of(name) is not MemberRole.RETIRED
+    )
+    return tuple(step for name in leaving for step in leave(name, inputs))
+
+
+def ways_to_replace(refused: Plan, inputs: PlanningInput) -> Iterator[Advice]:
+    """If a step is unsafe without the lost members: starting them is not possible."""
+    lost = lost_members(inputs)
+    unsafe = next(filter(None, map(broken_promise, refused.steps)), None)
+    if not lost or unsafe is None or unsafe.invariant == "I8":  # which says so itself
+        return
+    is_gone = lost[0] in inputs.observed.unreachable
+    yield Remedy(
+        f"If {lost[0]} is lost for good, replace it. The other changes follow afterwards:",
+        Command("member replace {}", lost[0]).plus("--host HOST" if is_gone else ""),
+    )
+
+
+def ways_to_take_back(inputs: PlanningInput) -> Iterator[Advice]:
+    """For refused changes that no member has made yet."""
+    absent = inputs.wanted.names - inputs.observed.membership.names
+    lost = tuple(
+        sorted({*map(plain_name, (*lost_members(inputs), *leaving_down(inputs))), *absent})
+    )
+    if lost and (edits := tuple(edits_to_take_back(inputs))):
+        yield (
+            f"To replace or add {listed(lost)} first, take the other change back: in the cluster file, "
+            f"set {listed(edits)}. Make it again when all members run."
+        )
+
+
+def edits_to_take_back(inputs: PlanningInput) -> Iterator[str]:
+    running = set(running_releases(inputs.observed).values())
+    if len(running) == 1 and any(version_refusals(inputs)):
+        also = " (and etcd.source as it was)" if isinstance(inputs.wanted.source, Directory) else ""
+        yield f"etcd.version to {running.pop()}{also}"
+    if any(tls_migration_refusals(inputs)):
+        is_encrypted = inputs.wanted.encrypted
+        before = PeerScheme.HTTP if is_encrypted else PeerScheme.HTTPS
+        if set(peer_schemes(inputs).values()) == {before}:
+            yield f"tls.mode to {(TlsMode.OFF if is_encrypted else TlsMode.MUTUAL).value}"

@@ -1,0 +1,98 @@
+"""A change waits in the cluster file while members are lost. The printed advice repairs them."""
+
+import pytest
+
+from tests.simulation.actions import edit, fault
+from tests.simulation.sequence import followable, settle
+from tests.simulation.terminal import KILLED
+from tests.simulation.variants import HOSTS, RELEASES
+
+
+def voters(user):
+    store = user.world.leader.store
+    return sorted(store.members[each].name for each in store.voters)
+
+
+@pytest.mark.parametrize("loss", ["lose", "wipe"])
+def test_a_member_is_replaced_although_the_removal_of_another_waits(begin, loss):
+    user = begin()
+    fault(user, loss, 0)
+    edit(user, "members", 1)
+    refused = user.type(f"member replace etcd-0 {HOSTS[3]}")
+    assert refused.code == 3 and "etcd-1 would leave" in refused.text
+    assert len(voters(user)) == len(user.world.processes) == 3
+    assert user.type_literally(followable(user, refused)[0]).code == 0, user.transcript[-1]
+    assert voters(user) == ["etcd-0", "etcd-2"]
+
+
+def test_a_lost_member_is_removed_although_the_removal_of_another_waits(begin):
+    user = begin(members=5)
+    fault(user, "lose", 0)
+    edit(user, "members", 1)
+    refused = user.type("member remove etcd-0")
+    assert voters(user) == ["etcd-1", "etcd-2", "etcd-3", "etcd-4"]
+    assert user.type_literally(followable(user, refused)[0]).code == 0, user.transcript[-1]
+    assert voters(user) == ["etcd-2", "etcd-3", "etcd-4"]
+
+
+def test_two_lost_members_are_replaced_before_a_removal_that_waits(begin):
+    user = begin(members=5)
+    fault(user, "lose", 0)
+    fault(user, "lose", 2)
+    edit(user, "members", 1)
+    settle(user, hosts_return=False)
+    assert voters(user) == ["etcd-0", "etcd-2", "etcd-3", "etcd-4"]
+
+
+def test_after_a_restore_a_change_of_tls_does_not_wait_for_a_lost_host(begin):
+    user = begin()
+    fault(user, "lose", 0)
+    assert user.type("restore latest --lost etcd-0").code == 0
+    edit(user, "tls", 0)
+    settle(user, hosts_return=False)
+    assert len(voters(user)) == 3
+
+
+@pytest.mark.parametrize("losses", [("lose", "lose"), ("wipe", "wipe"), ("lose", "wipe")])
+def test_two_lost_members_do_not_block_each_other_while_a_change_of_tls_waits(begin, losses):
+    user = begin(members=5)
+    for place, loss in enumerate(losses):
+        fault(user, loss, place)
+    edit(user, "tls", 0)
+    settle(user, hosts_return=False)
+    assert len(voters(user)) == 3
+
+
+def test_two_lost_members_are_replaced_during_an_upgrade_to_the_next_minor_release(begin):
+    user = begin(members=5)
+    upgrade = f"upgrade {RELEASES[-1]} --etcd-dir {user.site.binaries(RELEASES[-1])}"
+    assert user.type(upgrade, killed_at="save").code == KILLED, user.transcript[-1]
+    fault(user, "lose", 0)
+    fault(user, "lose", 1)
+    settle(user, hosts_return=False)
+    assert len(voters(user)) == 5
+
+
+def test_a_restart_that_needs_a_lost_member_suggests_its_replacement(begin):
+    user = begin()
+    fault(user, "lose", 0)
+    edit(user, "option", 0)
+    advice = followable(user, user.type("apply"))[-1]
+    assert advice[:3] == ("member", "replace", "etcd-0")
+    assert user.type_literally(advice).code == 0, user.transcript[-1]
+
+
+@pytest.mark.parametrize(
+    ("section", "key", "new"), [("tls", "mode", "off"), ("etcd", "version", "3.4.23")]
+)
+def test_a_change_that_blocks_a_replacement_is_named_with_its_old_value(begin, section, key, new):
+    user = begin()
+    fault(user, "lose", 0)
+    with user.site.editing() as document:
+        old = document.setdefault(section, {}).get(key, "mutual")
+        document[section][key] = new
+    replace = f"member replace etcd-0 {HOSTS[3]}"
+    assert f"set {section}.{key} to {old}" in " ".join(user.type(replace).text.split())
+    with user.site.editing() as document:
+        document[section][key] = old
+    assert user.type(replace).code == 0, user.transcript[-1]
