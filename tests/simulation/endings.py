@@ -63,6 +63,11 @@ QUESTIONS = (
         ),
     ),
     Ending(
+        "ca-key-of-adopted-cluster",
+        "The state directory is lost, and the host with the CA key has left. Where is that key?",
+        lambda user, problem: "state lost" in user.notes and "ca-key.pem was not found" in problem,
+    ),
+    Ending(
         "backups-or-auth",
         "Shall the members get a certificate of root, or stop taking backups?",
         lambda user, _: printed(user, "the members could not take their backups"),
@@ -86,5 +91,15 @@ EXCLUSIONS = (
         "A copy of the state directory from before a restore, a recovery or a CA rotation is not "
         "recognized as outdated.",
         lambda user, _: "state lost" in user.notes and printed(user, "another state directory"),
+    ),
+    Ending(
+        "passwords-without-state",
+        "An empty state directory is filled from the hosts of an adopted cluster, although only "
+        "the lost one has the passwords.",
+        lambda user, _: (
+            "state lost" in user.notes
+            and user.site.variant.origin == "adopted"
+            and printed(user, "user name is empty")
+        ),
     ),
 )
