@@ -19,6 +19,7 @@ NOT_NEEDED = {
     "etcdpilot.model.steps.steps",
     "etcdpilot.rendering.options",
     "etcdpilot.state.restores",
+    "etcdpilot.workflows.external",
 }
 
 

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import documents
 from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import ExternalCluster
@@ -28,6 +27,8 @@ def status(call: Invocation) -> None:
     chosen = call.choose_cluster()
     found = run_check(look_at_status(chosen, call.external))
     if call.wants_json:
+        from etcdpilot.console import documents
+
         click.echo(documents.dump(documents.status_document(found)))
     else:
         say(looks.status_text(found))
@@ -42,6 +43,10 @@ def say_what_to_do(found: Status, chosen: SelectedCluster | ExternalCluster) -> 
         work = unfinished_work(chosen.state)
         if work.destruction and not found.healthy:
             say("! Somebody has begun to destroy this cluster. To finish:  " + Command("destroy"))
+            return
+        if work.restore is not None:
+            unfinished = f"! The {work.restore.kind.value} is not finished. To continue:  "
+            say(unfinished + work.restore.command)
             return
         if not found.healthy:
             for line in looks.suggested_commands(found, chosen.wanted):

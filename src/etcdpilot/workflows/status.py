@@ -14,13 +14,13 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.status import Backups, Status
 from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.observing.status import look_at_status
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
-from etcdpilot.workflows.external import open_members
 from etcdpilot.workflows.returned import answering_on_left_hosts
 
 if TYPE_CHECKING:
@@ -71,6 +71,8 @@ NOTHING_RECORDED = RecordedState(token="", cluster_id="", member_ids=())
 
 async def status_of_external_cluster(config: ClientConfig, name: str = "") -> Status:
     """The same for an external cluster. Without `name`, its ID is shown."""
+    from etcdpilot.workflows.external import open_members
+
     async with open_members(config) as (found, connection):
         status = await look_at_status(found.roster, connection, NOTHING_RECORDED)
     worst = worst_at_a_glance(status, datetime.now(UTC), managed=False)
@@ -81,6 +83,7 @@ async def health_of_external_cluster(config: ClientConfig) -> Health:
     import secrets
 
     from etcdpilot.applying.health import prove
+    from etcdpilot.workflows.external import open_members
 
     async with open_members(config) as (_, connection):
         return await prove(connection, nonce=secrets.token_hex(8))
@@ -92,11 +95,21 @@ class UnfinishedWork:
 
     destruction: bool = False
     rotation: Rotation | None = None
+    restore: OpenOperation | None = None  # or a recovery, once it has stopped the old cluster
 
 
 def unfinished_work(root: Path) -> UnfinishedWork:
     state = StateFolder(root)
     try:
-        return UnfinishedWork(state.is_being_destroyed, state.rotation())
+        return UnfinishedWork(state.is_being_destroyed, state.rotation(), begun_restore(state))
     except SpecError:  # a damaged record: `pki status` and `doctor` report it
         return UnfinishedWork()
+
+
+def begun_restore(state: StateFolder) -> OpenOperation | None:
+    operation = state.operation(OperationKind.RESTORE)
+    if operation is None:
+        return None
+    from etcdpilot.state.restores import begun
+
+    return operation if begun(state) else None

@@ -1,0 +1,22 @@
+"""What `status` suggests while an operation is open."""
+
+import pytest
+
+from tests.simulation.actions import fault
+from tests.simulation.sequence import followable
+from tests.simulation.terminal import KILLED
+
+
+@pytest.mark.parametrize(
+    "command", ["restore latest", "recover quorum --lost etcd-0 --lost etcd-1"]
+)
+def test_status_names_the_command_that_finishes_a_restore(begin, command):
+    user = begin()
+    if "--lost" in command:
+        fault(user, "lose", 0)
+        fault(user, "lose", 1)
+    assert user.type(command, killed_at="configure").code == KILLED
+    [suggested] = followable(user, user.type("status"))
+    assert suggested[0] == command.split()[0]
+    assert user.type_literally(suggested).code == 0, user.transcript[-1]
+    assert user.world.leader
