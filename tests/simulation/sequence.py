@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from tests.simulation import actions, advice
 from tests.simulation.commands import CHANGING, LOOKING
 from tests.simulation.drawing import simpler
+from tests.simulation.editing import edit_as_advised
 from tests.simulation.endings import EXCLUSIONS, QUESTIONS
 from tests.simulation.health import why_unhealthy
 from tests.simulation.user import Failure, User
@@ -96,7 +97,8 @@ def filled_in(user, words):
 
 def settle(user, *, hosts_return=True):
     """Nothing fails any more. The user types `apply`, and then what the outputs suggest: the first
-    suggestion of the last output that was not tried since the cluster last changed."""
+    suggestion of the last output that was not tried since the cluster last changed. If none is
+    left, they edit the cluster file as an output says."""
     site = user.site
     actions.end_faults(user, hosts_return=hosts_return)
     is_external = site.variant.origin == "external"
@@ -104,7 +106,10 @@ def settle(user, *, hosts_return=True):
         (name, *site.selection) for name in (("doctor",) if is_external else ("apply", "doctor"))
     ]
     waiting, tried, begun = [*user.unfinished, *first], set(), len(user.results)
-    while waiting and len(user.results) - begun < MOST_COMMANDS:
+    while len(user.results) - begun < MOST_COMMANDS:
+        if not waiting and not edit_as_advised(user, user.results[begun:]):
+            break
+        waiting = waiting or list(first)
         words, before = waiting.pop(0), progress(user)
         if (words, before) in tried:
             continue

@@ -66,3 +66,31 @@ def test_a_destruction_also_ends_an_adopted_member_that_returns_with_its_own_fil
     fault(user, "return", 0)
     assert user.type("destroy").code == 0
     assert not user.world.processes
+
+
+def test_a_lost_member_is_removed_from_a_full_cluster_although_a_restart_waits(begin):
+    user = begin()
+    fault(user, "fill", 0)
+    fault(user, "wipe", 0)
+    edit(user, "option", 0)
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_a_lost_learner_is_removed_while_a_voter_has_no_data(begin):
+    user = begin()
+    user.type(f"member add etcd-3 {HOSTS[3]}", killed_at="start etcd-3")
+    fault(user, "lose", 3)
+    fault(user, "wipe", 0)
+    settle(user, hosts_return=False)
+    assert why_unhealthy(user) == ""
+
+
+def test_the_log_of_a_lost_member_that_is_back_is_read_before_its_data_is_renamed(begin):
+    user = begin()
+    user.type("down")
+    fault(user, "lose", 2)
+    fault(user, "wipe", 0)
+    user.type("recover quorum --lost etcd-2", killed_at="rename the old data")
+    settle(user)  # raises if an acknowledged write is lost
+    assert why_unhealthy(user) == ""

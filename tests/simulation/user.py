@@ -65,6 +65,10 @@ class User:
         leader = self.world.leader
         if leader is None or member_id not in leader.store.members:
             return Result(words, 1, "")
+        voters = {each.id for each in leader.store.members.values() if not each.is_learner}
+        running = {each.id for each in self.world.processes if each.leader is leader}
+        if len(voters & running - {member_id}) <= len(voters - {member_id}) // 2:
+            return Result(words, 1, "")  # etcd's own check of the quorum
         self.announce("ctl", words)
         EtcdApi(self.world, leader, "root", {}).member_remove(SimpleNamespace(id=member_id))
         self.check_promises()
@@ -99,12 +103,12 @@ class User:
         promises = self.world.promises
         promises.may_stop = name in STOPPING or self.is_expired()
         promises.is_destroyed |= name == "destroy"
-        if name != "recover quorum":
+        if name not in ("recover quorum", "restore"):
             return
         if "--accept-data-loss" in words:
             promises.begin_recovery({})
         elif not begun(StateFolder(self.site.state)):
-            promises.begin_recovery(dict(self.data_of_members()))
+            promises.begin_recovery({} if name == "restore" else dict(self.data_of_members()))
 
     def is_expired(self):
         """With expired certificates, the cluster is down for every new connection."""

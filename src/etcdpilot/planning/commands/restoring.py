@@ -158,9 +158,13 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
     )
     if unprepared:
         yield PrepareData(unprepared, restore.source.name)
-    if not inputs.begun or stopping:
-        yield SwitchToRestoredCluster(stopping, restore.members, restore.cluster_id, inputs.because)
     leaving = [name for name in observed.reachable if name not in restore.members]
+    # The switch compares the logs of lost members that are back, before their data is renamed.
+    has_unread_logs = restore.source.old_logs is not None and any(
+        observed.reachable[name].data.has_member for name in leaving
+    )
+    if not inputs.begun or stopping or has_unread_logs:
+        yield SwitchToRestoredCluster(stopping, restore.members, restore.cluster_id, inputs.because)
     for name in leaving:
         if inputs.wanted.abilities.starts_at_boot and observed.reachable[name].is_enabled:
             yield DisableService(name, because=f"{name} is not part of the restored cluster")

@@ -42,7 +42,8 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
     """The part of a refused plan that repairs, or else the refusal with the ways to a repair."""
     if not (refused.refusals and inputs.has_formed and inputs.observed.membership.quorum.holds):
         return refused
-    if lost_members(inputs) and (steps := removals(inputs)):
+    # An alarm stops all other changes, and NOSPACE is not repaired while a member is down.
+    if (lost_members(inputs) or inputs.observed.etcd.alarms) and (steps := removals(inputs)):
         warnings = (*removal_warnings(inputs, steps), REPAIR_FIRST)
         if not (repair := plan_of(inputs, steps, warnings=warnings)).refusals:
             return replace(repair, continues=True)
@@ -91,12 +92,12 @@ def lost_members(inputs: PlanningInput) -> tuple[str, ...]:
 
 
 def leaving_down(inputs: PlanningInput) -> tuple[str, ...]:
-    """Voters that are down, and are removed or replaced."""
+    """Voters and learners that are down, and are removed or replaced."""
     states = inputs.observed.membership.states
     return tuple(
         name
         for name, state in states
-        if state is MemberState.DOWN and name not in inputs.wanted.names
+        if state in (MemberState.DOWN, MemberState.ADDED) and name not in inputs.wanted.names
     )
 
 

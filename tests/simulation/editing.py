@@ -1,0 +1,45 @@
+"""Advice that is not a command: an edit of the cluster file."""
+
+import re
+
+
+def remove_members(user, document, names):
+    document["members"] = [each for each in document["members"] if each["name"] not in names]
+
+
+def set_mode(user, document, names):
+    document.setdefault("tls", {})["mode"] = names[0]
+
+
+def set_release(user, document, names):
+    directory = str(user.site.binaries(names[0]))
+    document["etcd"] |= {"version": names[0], "source": {"directory": directory}}
+
+
+def restore_host(user, document, names):
+    hosts = {each.options["name"]: each.machine.address for each in user.world.processes}
+    for member in document["members"]:
+        if member["name"] == names[0] and names[0] in hosts:
+            member["host"] = hosts[names[0]]
+
+
+EDITS = {
+    r"take the other change back: .*tls\.mode to (\w+)": set_mode,
+    r"take the other change back: .*etcd\.version to ([\d.]*\d)": set_release,
+    r"restore its old host in the cluster file, then run:\s+etcdpilot member replace (\S+)": restore_host,
+    r"^ +(.+) did not join the cluster yet, and can also be removed from the cluster file": remove_members,
+}
+
+
+def edit_as_advised(user, results):
+    """Makes the first edit that one of these outputs asks for. False if none changes the file."""
+    for result in reversed(results):
+        for pattern, change in EDITS.items():
+            if advised := re.search(pattern, result.text, re.M):
+                document = user.site.read()
+                change(user, document, advised[1].split(", "))
+                if document != user.site.read():
+                    user.say(f"edits the cluster file: {advised[0].strip().splitlines()[0]}")
+                    user.site.write(document)
+                    return True
+    return False
