@@ -94,3 +94,20 @@ def test_the_log_of_a_lost_member_that_is_back_is_read_before_its_data_is_rename
     user.type("recover quorum --lost etcd-2", killed_at="rename the old data")
     settle(user)  # raises if an acknowledged write is lost
     assert why_unhealthy(user) == ""
+
+
+def test_a_voter_that_an_interrupted_command_has_promoted_starts_after_down(begin):
+    user = begin(members=1)
+    user.type(f"member add etcd-1 {HOSTS[1]}", killed_at="promote etcd-1")
+    user.type("down")
+    user.type("up")
+    assert user.world.leader
+
+
+def test_the_next_cluster_resumes_the_failover_that_a_destroyed_one_has_paused(begin):
+    user = begin(consumers=True)
+    user.type("restart", killed_at="pause the automatic failover")
+    user.type("destroy")
+    assert user.world.is_paused
+    user.type("apply")
+    assert not user.world.is_paused

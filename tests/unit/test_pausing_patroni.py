@@ -142,21 +142,20 @@ def test_the_host_knows_the_pause_after_the_state_directory_is_lost(machine: Mac
 @pytest.mark.parametrize(
     ("notes", "expected"),
     [
-        ([("c1", True), ("c1", False)], False),  # the first host has missed the resumption
-        ([("c1", False), ("c1", True)], True),
-        ([("destroyed", True)], False),
+        ([True, False], False),  # the first host has missed the resumption
+        ([False, True], True),
     ],
 )
-def test_the_newest_note_about_this_cluster_counts(notes, expected) -> None:
+def test_the_newest_note_counts(notes, expected) -> None:
     hosts, observed = [], []
-    for second, (cluster_id, paused) in enumerate(notes):
+    for second, paused in enumerate(notes):
         host = replace(PATRONI, host=f"db-{second}")
         written = datetime.fromtimestamp(second, UTC)
-        note = note_file(host, replace(RECORDED, cluster_id=cluster_id), written, paused=paused)
+        note = note_file(host, written, paused=paused)
         file = FileObservation(note.path, note.mode, "root", 0, "", note.data.decode(), 0.0)
         hosts.append(host)
         observed.append((host.title, Known(ConsumerObservation((file,)))))
-    assert is_noted_as_paused(hosts, observed, RECORDED) is expected
+    assert is_noted_as_paused(hosts, observed) is expected
 
 
 def test_if_patroni_cannot_be_paused_no_member_stops_and_nothing_is_left_to_resume(

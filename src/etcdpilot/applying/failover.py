@@ -69,9 +69,7 @@ async def note_on(
 ) -> None:
     """Only needed if the state directory gets lost, so a full disk does not stop the change."""
     with suppress(HostFailed):
-        await host.write(
-            [note_file(consumer, context.recorded, context.clock.now(), paused=paused)]
-        )
+        await host.write([note_file(consumer, context.clock.now(), paused=paused)])
 
 
 def not_paused(consumer: ConsumerSpec, why: str) -> HostFailed:
@@ -125,7 +123,7 @@ async def is_paused_by_us(program: str, context: StepContext) -> bool:
         return True
     hosts = hosts_of(program, context)
     observed = [(each.title, await look_at_consumer(each)) for each in hosts]
-    return is_noted_as_paused(hosts, observed, context.recorded)
+    return is_noted_as_paused(hosts, observed)
 
 
 def hosts_of(program: str, context: StepContext) -> list[ConsumerSpec]:

@@ -17,31 +17,25 @@ from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
 from etcdpilot.model.spec.files import FileToWrite
-from etcdpilot.model.state.recorded_state import RecordedState
 
 ObservedConsumers = Iterable[tuple[str, Known[ConsumerObservation] | Unknown]]
 
 
 @dataclass(frozen=True, slots=True)
 class FailoverNote:
-    cluster_id: str
     paused: bool
     written: float  # seconds since 1970, by the clock of etcdpilot's machine
 
 
-def note_file(
-    consumer: ConsumerSpec, recorded: RecordedState, now: datetime, *, paused: bool
-) -> FileToWrite:
-    note = encode(FailoverNote(recorded.cluster_id, paused, now.timestamp()), tagged=False)
+def note_file(consumer: ConsumerSpec, now: datetime, *, paused: bool) -> FileToWrite:
+    note = encode(FailoverNote(paused, now.timestamp()), tagged=False)
     return FileToWrite(consumer.failover_note, 0o644, "", f"{json.dumps(note)}\n".encode())
 
 
-def is_noted_as_paused(
-    hosts: Iterable[ConsumerSpec], observed: ObservedConsumers, recorded: RecordedState
-) -> bool:
-    """`hosts`: those of one program. The pause of an earlier cluster has ended with it."""
-    ours = {recorded.cluster_id, *recorded.former_ids}
-    notes = [each for each in notes_on(hosts, observed) if each.cluster_id in ours]
+def is_noted_as_paused(hosts: Iterable[ConsumerSpec], observed: ObservedConsumers) -> bool:
+    """`hosts`: those of one program. A pause outlives its cluster: Patroni keeps a copy of its
+    settings, and writes it into the next one."""
+    notes = list(notes_on(hosts, observed))
     return bool(notes) and max(notes, key=lambda each: each.written).paused
 
 

@@ -13,7 +13,12 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.schedules import missing_schedules
 from etcdpilot.workflows.bootstrap import settle_bootstrap
-from etcdpilot.workflows.looking import look, look_at_whole_cluster, record_identity
+from etcdpilot.workflows.looking import (
+    look,
+    look_at_whole_cluster,
+    record_identity,
+    record_member_ids,
+)
 from etcdpilot.workflows.machines import note_newcomers
 from etcdpilot.workflows.opening import RELEASE, ClusterContext, LockedContext, journal_of
 from etcdpilot.workflows.returned import include_returned_hosts
@@ -140,7 +145,8 @@ async def stop(context: ClusterContext) -> Plan:
     from etcdpilot.planning.commands.down import stop_plan
 
     inputs = await look(context, remember_identity(context.identity))
-    return stop_plan(inputs, because="it was requested")
+    # The next start needs all voters, also one that an interrupted command has just promoted.
+    return stop_plan(record_member_ids(context, inputs), because="it was requested")
 
 
 async def restart(context: ClusterContext, only: frozenset[str] = frozenset()) -> Plan:

@@ -48,6 +48,4 @@ def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[
 def is_paused_by_us(program: str, inputs: PlanningInput) -> bool:
     """The hosts know it even if the state directory was lost."""
     hosts = (each for each in inputs.wanted.consumers if each.name == program)
-    return program in inputs.recorded.paused or is_noted_as_paused(
-        hosts, inputs.observed.consumers, inputs.recorded
-    )
+    return program in inputs.recorded.paused or is_noted_as_paused(hosts, inputs.observed.consumers)

@@ -17,6 +17,7 @@ from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import lost_data, once_others_run
 from etcdpilot.planning.checks.ownership import foreign_cluster_refusals
+from etcdpilot.planning.checks.proof import START_FIRST
 from etcdpilot.planning.converge.members import (
     out_of_reach,
     replaces_on_same_host,
@@ -152,6 +153,7 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 Remedy(
                     "To keep it, add it to the cluster file with this peer URL. To remove it:",
                     Command("ctl -- member remove {}", as_hex(entry.id)),
+                    "" if inputs.observed.membership.quorum.is_complete else START_FIRST,
                 ),
                 "I24",
             )
