@@ -245,7 +245,8 @@ def code_text(name: str, found: Explanation) -> str:
         f"### {name}: {escape(found.title)}",
         f"{escape(str(found.meaning))} {escape(found.matters)}",
     ]
-    return "\n\n".join([*texts, f"**What to do:** {escape(str(found.todo))}"])
+    items = ["\n".join(f"- {escape(each)}" for each in found.details)] if found.details else []
+    return "\n\n".join([*texts, f"**What to do:** {escape(str(found.todo))}", *items])
 
 
 def troubleshooting_page() -> str:

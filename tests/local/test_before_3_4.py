@@ -22,6 +22,7 @@ from tests.etcd_versions import all_versions
 from tests.local.changing import KILLED, Cluster
 
 OLD = cache_folder() / "tools" / "etcd-3.3"
+OLDER = cache_folder() / "tools" / "etcd-3.2"
 NEXT = next((each for each in all_versions() if each.line == (3, 4)), None)
 pytestmark = [
     pytest.mark.local,
@@ -173,3 +174,17 @@ def test_turning_the_v2_api_off_before_the_upgrade_takes_effect(cluster: Cluster
     cluster.file.write_text(set_option(cluster.file.read_text(), "enable-v2", "false"))
     cluster.run("apply", "--yes")
     assert "v2" not in cluster.run("backup", "save").err
+
+
+@pytest.mark.skipif(not OLDER.exists(), reason="needs etcd 3.2: run lab/binaries --tools")
+def test_calls_that_3_2_lacks_are_not_taken_for_faults(cluster: Cluster):
+    cluster.begin_with(2, "--etcd", str(OLDER / "etcd"), "--no-tls")
+    with SyncClient(f"http://127.0.0.1:{cluster.ports[0][0]}") as client:
+        client.put("leased", "value", lease=client.leases.grant(600).id)
+    cluster.run("health")
+    cluster.run("backup", "save")
+    cluster.run("backup", "drill")
+    diagnosis = cluster.run("doctor", "-o", "json").document
+    (remedy,) = [each["remedy"] for each in diagnosis["findings"] if each["rule"] == "VER-005"]
+    assert re.findall(r"3\.\d", remedy) == ["3.3", "3.4", "3.5"]
+    assert any("free space" in each for each in diagnosis["unchecked"])

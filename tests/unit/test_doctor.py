@@ -317,6 +317,11 @@ FAULTS: dict[str, Fault] = {
         "VER-005",
         "m1, m2 and m3",
     ),
+    "a minor release that is newer than the table": (
+        cluster_evidence(*(member(number, status={"version": "3.9.0"}) for number in (1, 2, 3))),
+        "VER-006",
+        "m1, m2 and m3",
+    ),
     "a member that is down has an empty disk": (
         cluster_evidence(dead(2), **desired(lost=(("m2", "gone"),))),
         "DATA-001",

@@ -445,7 +445,11 @@ def test_an_upgrade_to_any_other_release_is_accepted(text):
     assert refusals_as_upgrade_target(Version.parse(text)) == ()
 
 
-@pytest.mark.parametrize("text", ["3.5.33", "3.5.35", "3.6.14", "3.7.1", "3.8.0"])
+def test_an_unknown_minor_release_gets_a_warning():
+    assert "does not know" in warnings_when_building(Version(3, 20, 0))[0]
+
+
+@pytest.mark.parametrize("text", ["3.5.33", "3.5.35", "3.6.14", "3.7.1"])
 def test_a_good_release_gets_no_warning(text):
     assert warnings_when_building(Version.parse(text)) == ()
 

@@ -67,7 +67,7 @@ async def defragment(step: DefragmentMember, context: StepContext) -> AsyncItera
     async for on in caught_up(step.member, context):
         yield on
     now = await status_of(step.member, context)
-    if now.db_size >= before.db_size > 2 * before.db_size_in_use:
+    if now.db_size >= before.db_size > 2 * before.most_in_use:
         raise ClusterFailed(
             f"{step.member} was not defragmented.",
             why=f"Its database has {now.db_size} bytes, {now.db_size_in_use} of them in use, as before.",

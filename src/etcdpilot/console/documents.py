@@ -60,6 +60,7 @@ def finding_document(finding: Finding, cluster: Selection | None = None) -> dict
     """`cluster`: if it is not that of the running command."""
     return {
         **fields_of(finding, "rule", "severity", "where", "what", "why"),
+        "details": list(finding.details),
         **remedy_fields(finding.remedy, cluster or selection()),
     }
 

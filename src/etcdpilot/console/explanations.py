@@ -25,9 +25,10 @@ def find_code(typed: str) -> str:
     return name
 
 
-def explanation_document(name: str) -> dict[str, str]:
+def explanation_document(name: str) -> dict[str, str | list[str]]:
     found = EXPLANATIONS[name]
-    return {field: shown(getattr(found, field)) for field in found.__match_args__}
+    texts = {each: shown(getattr(found, each)) for each in ("title", "meaning", "matters", "todo")}
+    return {**texts, "details": list(found.details)}
 
 
 def list_text() -> str:
@@ -46,4 +47,8 @@ def explanation_text(name: str) -> str:
     if found.todo:
         parts.append(f"What to do: {shown(found.todo)}")
     width = min(terminal_width(), 100)
-    return "\n\n".join(click.wrap_text(part, width) for part in parts)
+    paragraphs = [click.wrap_text(part, width) for part in parts]
+    if found.details:
+        items = (click.wrap_text(each, width, "- ", "  ") for each in found.details)
+        paragraphs.append("\n".join(items))
+    return "\n\n".join(paragraphs)

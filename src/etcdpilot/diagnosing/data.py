@@ -66,7 +66,8 @@ def different_revisions(evidence: ClusterEvidence) -> Iterator[Finding]:
     by_index: dict[int, dict[str, int]] = defaultdict(dict)
     if is_one_cluster(evidence):
         for name, status in statuses_of(evidence).items():
-            by_index[status.raft_applied_index][name] = status.revision
+            if status.raft_applied_index:  # not reported before 3.4
+                by_index[status.raft_applied_index][name] = status.revision
     for index, revisions in by_index.items():
         if len(set(revisions.values())) < 2:
             continue
@@ -189,17 +190,18 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     if share >= QUOTA_CRITICAL:
         severity = Severity.CRITICAL
     status = statuses_of(evidence)[name]
-    free = status.db_size - status.db_size_in_use
-    mostly_free = free >= FREE_SHARE * status.db_size
+    free = status.db_size - status.most_in_use
+    may_be_free = free >= FREE_SHARE * status.db_size or not status.db_size_in_use
+    unused = f" {size(free)} of the file are unused." if status.db_size_in_use else ""
     yield Finding(
         "DATA-006",
         severity,
         name,
         f"The database file takes {share:.0%} of its quota: "
-        f"{size_and_quota(name, status, evidence)}. {size(free)} of the file are unused.",
+        f"{size_and_quota(name, status, evidence)}.{unused}",
         "When one member reaches its quota, the whole cluster refuses writes.",
         "Return the free space: " + Command("defrag")
-        if mostly_free
+        if may_be_free
         else "Delete keys that are not needed, let etcd compact its history (`auto-compaction-retention`), or raise "
         "`quota-backend-bytes`.",
     )
@@ -208,7 +210,7 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
 def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
     """One finding for all of them: `defrag` does them one after the other."""
     free = {
-        name: (status.db_size - status.db_size_in_use, status.db_size)
+        name: (status.db_size - status.most_in_use, status.db_size)
         for name, status in statuses_of(evidence).items()
     }
     worth = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.knowledge import Unknown
@@ -20,6 +21,8 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         yield f"alarms: {evidence.alarms.why}"
     yield from missing("speed of disks and network", answering, "metrics")
     yield from missing("options of etcd", answering, "arguments")
+    if any(not each.db_size_in_use for each in statuses_of(evidence).values()):
+        yield "free space in the databases, and whether members lag: etcd before 3.4 does not report it"
     for host in evidence.hosts:
         if isinstance(host.observed, Unknown):
             yield f"the host of {host.name}: {host.observed.why}"

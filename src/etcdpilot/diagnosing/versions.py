@@ -1,4 +1,4 @@
-"""Releases of etcd: known errors, and upgrades that were not finished."""
+"""Releases of etcd: known bugs, unmaintained and unknown releases, and unfinished upgrades."""
 
 from __future__ import annotations
 
@@ -14,7 +14,16 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.thresholds import UNFINISHED_UPGRADE
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.etcd.releases import ENDED, KNOWN_BAD, OLDEST_LINE, RECOMMENDED, flaws_of
+from etcdpilot.model.etcd.releases import (
+    ENDED,
+    KNOWN_BAD,
+    NEWEST_KNOWN,
+    OLDEST_LINE,
+    OLDEST_MAINTAINED,
+    RECOMMENDED,
+    flaws_of,
+    lines_up_to,
+)
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -37,57 +46,94 @@ def flaws(evidence: ClusterEvidence) -> Iterator[Finding]:
         known = (*bad, *flaws_of(version))
         if not known:
             continue
-        more = f", and {len(known) - 1} more known errors" if len(known) > 1 else ""
+        bugs = tuple(dict.fromkeys(flaw.what for flaw in known))
+        more = f"; and {len(bugs) - 1} more" if len(bugs) > 1 else ""
         harms = bool(bad) or any(flaw.harms_data for flaw in known)
         yield Finding(
             "VER-001",
             Severity.WARNING if harms else Severity.INFO,
             listed(tuple(names)),
-            f"etcd {version} has known errors: {known[0].what}{more}.",
-            "",
+            f"etcd {version} has known bugs: {bugs[0]}{more}.",
+            "The explanation of VER-001 lists all of them." if more else "",
             upgrading(version, evidence),
+            details=bugs,
         )
 
 
 def upgrading(version: Version, evidence: ClusterEvidence) -> Advice:
-    to = RECOMMENDED.get(version.line)
-    if to is None:
-        return ""
+    to = RECOMMENDED[version.line]
     if evidence.managed:
-        needed = evidence.desired is not None and evidence.desired.needs_directory
-        upgrade = Command("upgrade {}", to).plus("--etcd-dir DIR" if needed else "")
-        return "Upgrade without an interruption: " + upgrade
+        return "Upgrade without an interruption: " + upgrade_command(str(to), evidence)
     return f"Upgrade to {to} or newer, one member at a time."
 
 
-def ended(evidence: ClusterEvidence) -> Iterator[Finding]:
+def upgrade_command(release: str, evidence: ClusterEvidence) -> Command:
+    needed = evidence.desired is not None and evidence.desired.needs_directory
+    return Command("upgrade {}", release).plus("--etcd-dir DIR" if needed else "")
+
+
+def unmaintained(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """One for each minor release."""
+    by_line: dict[Version, list[str]] = defaultdict(list)
     for version, names in versions_of(evidence).items():
+        if version.line < OLDEST_MAINTAINED:
+            by_line[Version(*version.line, 0)] += names
+    for version, names in by_line.items():
         if version.line in ENDED:
             when, last = ENDED[version.line]
-            line = f"{version.major}.{version.minor}"
-            yield Finding(
-                "VER-005",
-                Severity.WARNING,
-                listed(tuple(names)),
-                f"etcd {line} is no longer maintained since {when}.",
-                f"Errors and security holes that are found now are not fixed. The last release is {last}.",
-                f"Upgrade to {version.major}.{version.minor + 1}, one minor release at a time.",
+            why = f"Bugs and security holes have not been fixed since {when}. The last release is {last}."
+        else:
+            why = (
+                "Bugs and security holes are not fixed, and etcdpilot has no list of them. It has no learners, so "
+                "etcdpilot can neither add nor replace a member. From 3.4 on, the v2 API is off unless enable-v2 is set."
             )
+        yield Finding(
+            "VER-005",
+            Severity.WARNING,
+            listed(tuple(names)),
+            f"etcd {version.major}.{version.minor} is no longer maintained.",
+            why,
+            way_to_maintained(version, evidence),
+        )
 
 
-def unsupported(evidence: ClusterEvidence) -> Iterator[Finding]:
+def way_to_maintained(version: Version, evidence: ClusterEvidence) -> Advice:
+    lines = lines_up_to(version, OLDEST_MAINTAINED)
+    if not evidence.managed:
+        return (
+            f"Upgrade etcd to {', then to '.join(lines)}, one member at a time. Take the newest patch of each minor "
+            "release, and skip none."
+        )
     first = upgrade_first(evidence)
+    if first is None or version.line >= OLDEST_LINE:
+        return Remedy("Upgrade:", *(upgrade_command(each, evidence) for each in lines))
+    later = lines_up_to(Version(*OLDEST_LINE, 0), OLDEST_MAINTAINED)
+    return Remedy(
+        "Upgrade one minor release at a time:",
+        *first.upgrade(),
+        *(upgrade_command(each, evidence) for each in later),
+    )
+
+
+def unknown(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Releases that are newer than the table. A new patch changes little, so it is only a note."""
     for version, names in versions_of(evidence).items():
-        if first is not None and version.line < OLDEST_LINE:
-            yield Finding(
-                "VER-005",
-                Severity.WARNING,
-                listed(tuple(names)),
-                f"etcd {version.major}.{version.minor} is no longer maintained.",
-                "Bugs and security holes are not fixed. It has no learners, so etcdpilot can neither add nor replace a "
-                "member. From 3.4 on, the v2 API is off unless enable-v2 is set.",
-                Remedy("Upgrade one minor release at a time:", *first.upgrade()),
-            )
+        newest = RECOMMENDED.get(version.line, NEWEST_KNOWN)
+        if version <= newest:
+            continue
+        is_patch = version.line == newest.line
+        yield Finding(
+            "VER-006",
+            Severity.INFO if is_patch else Severity.WARNING,
+            listed(tuple(names)),
+            f"etcdpilot does not know etcd {version}. It knows the releases up to {newest}.",
+            "Bugs of this release are not reported."
+            if is_patch
+            else "Its bugs are not reported. Options, defaults and metrics may have changed, so other findings may be "
+            "missing too.",
+            "Read etcd's changelog, and look for a newer etcdpilot. To check reads, writes and the data: "
+            + Command("health"),
+        )
 
 
 def unfinished_upgrade(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -108,8 +154,19 @@ def unfinished_upgrade(evidence: ClusterEvidence) -> Iterator[Finding]:
         f"The members run different minor releases of etcd: {versions}.",
         "This is meant for the time of an upgrade only. New features are off, and members of the older release may "
         "be unable to join.",
-        f"Finish the upgrade to {max(found)}.",
+        way_to_newest(found),
     )
 
 
-RULES = (unfinished_upgrade, flaws, ended, unsupported)
+def way_to_newest(found: dict[Version, list[str]]) -> str:
+    oldest, newest = min(found), max(found)
+    between = lines_up_to(oldest, newest.line)[:-1] if oldest.major == newest.major else ()
+    if not between:
+        return f"Finish the upgrade to {newest}."
+    return (
+        f"etcd cannot skip a minor release. Upgrade the older members to {', then to '.join(between)}, and only then "
+        f"to {newest}, one member at a time."
+    )
+
+
+RULES = (unfinished_upgrade, flaws, unmaintained, unknown)

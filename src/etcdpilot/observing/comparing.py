@@ -14,6 +14,7 @@ from math import inf
 from pathlib import Path
 
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.errors import NotFound, Unsupported
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_keys
@@ -86,7 +87,10 @@ async def lease_differences(
     tables: Tables, client: CoreClient, may_have_ended: Callable[[int], bool]
 ) -> AsyncIterator[str]:
     granted = {lease.id: lease.ttl for lease in tables.leases}
-    alive = set(await client.leases.list())
+    try:
+        alive = set(await client.leases.list())
+    except Unsupported:  # before 3.3, each lease must be asked for
+        alive = {each for each in granted if await is_alive(each, client)}
     for lease in sorted(granted.keys() - alive):
         if not may_have_ended(lease):
             yield f"the lease {lease:x} is missing"
@@ -105,6 +109,13 @@ async def lease_differences(
                     f"the lease {lease:x} has a TTL of {lease_seen.granted_ttl} s, but in the snapshot its TTL is "
                     f"{granted[lease]} s"
                 )
+
+
+async def is_alive(lease: int, client: CoreClient) -> bool:
+    try:
+        return (await client.leases.time_to_live(lease)).ttl >= 0
+    except NotFound:
+        return False
 
 
 async def auth_differences(tables: Tables, client: CoreClient) -> AsyncIterator[str]:

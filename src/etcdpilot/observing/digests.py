@@ -66,7 +66,7 @@ async def digests_of(
     may_hash = is_small or (writes_are_refused and is_complete)
     if may_hash and (hashes := await etcds_hashes(members, within)):
         return hashes
-    is_too_large = max(status.db_size_in_use for status in statuses) > LARGEST_FOR_BRIEF
+    is_too_large = max(status.most_in_use for status in statuses) > LARGEST_FOR_BRIEF
     if not is_small and (effort is Effort.NONE or (is_too_large and not is_complete)):
         return dict.fromkeys(members, TOO_LARGE)
     reading = PageByPage(members, within)
@@ -78,7 +78,7 @@ async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) ->
     revision = min(each.status.revision for each in members.values())
     hashes: Digests = {}
     for name, member in members.items():
-        limit = within + seconds_for(member.status.db_size_in_use)
+        limit = within + seconds_for(member.status.most_in_use)
         try:
             answer = await member.client.maintenance.hash_of_keys(revision, timeout=limit)
             hashes[name] = Known(answer)

@@ -13,11 +13,11 @@ from etcdpilot.clusterfile.edit import set_option, set_source_directory, set_ver
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.etcd_options import available
-from etcdpilot.model.etcd.releases import OLDEST_TO_UPGRADE
+from etcdpilot.model.etcd.releases import OLDEST_TO_UPGRADE, recommended
 from etcdpilot.model.etcd.v2_api import ENABLE_V2, loses_v2
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory, Package, Wheel
-from etcdpilot.planning.checks.versions import good, releases_on_the_way
+from etcdpilot.planning.checks.versions import releases_on_the_way
 from etcdpilot.releases.local_binaries import HERE, is_own_choice
 from etcdpilot.workflows.execute import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.opening import ClusterContext
@@ -36,7 +36,7 @@ def upgrades(wanted: ClusterSpec, target: Version, directory: str | None) -> tup
         return (target,)
     way = releases_on_the_way(now, target)
     # It may be a release on the way whose upgrade was interrupted.
-    may_be_unfinished = now.line < target.line and now == good(*now.line)
+    may_be_unfinished = now.line < target.line and now == recommended(now)
     return (now, *way) if may_be_unfinished else way
 
 

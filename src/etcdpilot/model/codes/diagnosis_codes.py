@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from etcdpilot.model.advice import Command, mention
 from etcdpilot.model.codes.explanation import Explanation
+from etcdpilot.model.etcd.releases import FLAWS, KNOWN_BAD
 
 DIAGNOSES: dict[str, Explanation] = {
     "CLU-001": Explanation(
@@ -424,12 +425,14 @@ DIAGNOSES: dict[str, Explanation] = {
         "Set the path of the probe to `/health?exclude=NOSPACE&serializable=true`.",
     ),
     "VER-001": Explanation(
-        "The release has known errors",
-        "etcd's changelogs and security advisories name errors in this release.",
-        "The message names the most serious error.",
+        "The release has known bugs",
+        "etcd's changelogs and security advisories name bugs in this release.",
+        "The message names the most serious one. In JSON, `details` has all bugs of this release. The list below has "
+        "those of all releases.",
         "Upgrade to the newest patch of the same minor release: "
         + Command("upgrade VERSION")
         + ".",
+        tuple(map(str, sorted((*KNOWN_BAD, *FLAWS), key=lambda flaw: flaw.line))),
     ),
     "VER-002": Explanation(
         "An upgrade was not finished",
@@ -447,7 +450,18 @@ DIAGNOSES: dict[str, Explanation] = {
         "The release is no longer maintained",
         "etcd's maintainers do not fix errors in this minor release any more.",
         "Security holes remain open.",
-        "Upgrade to the next minor release: " + Command("upgrade VERSION") + ".",
+        "Upgrade through every minor release up to a maintained one: "
+        + Command("upgrade VERSION")
+        + ".",
+    ),
+    "VER-006": Explanation(
+        "etcdpilot does not know the release",
+        "The release is newer than etcdpilot's table of releases.",
+        "Its bugs are not reported. In a new minor release, options, defaults and metrics may have changed too, so "
+        "other findings may be missing.",
+        "Read etcd's changelog, and look for a newer etcdpilot. "
+        + Command("health")
+        + " checks reads, writes and the data with any release.",
     ),
     "AUTH-001": Explanation(
         "The client port is open to everyone",

@@ -14,3 +14,4 @@ class Explanation:
     meaning: Advice
     matters: str
     todo: Advice
+    details: tuple[str, ...] = ()  # the items of a list

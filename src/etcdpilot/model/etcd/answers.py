@@ -134,6 +134,7 @@ class MemberStatus:
 
     None means that this release does not report it: `storage_version`, `db_size_quota` and
     `downgrade_target` are new in 3.6. (`downgrade_target` is "" without a downgrade.)
+    Before 3.4, `db_size_in_use` and `raft_applied_index` are not reported, and are 0.
     """
 
     header: Header
@@ -149,6 +150,11 @@ class MemberStatus:
     storage_version: str | None = None
     db_size_quota: int | None = None
     downgrade_target: str | None = None
+
+    @property
+    def most_in_use(self) -> int:
+        """The bytes in use; the whole file if this release does not report them."""
+        return self.db_size_in_use or self.db_size
 
     @property
     def member_id(self) -> int:

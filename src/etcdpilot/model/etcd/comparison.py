@@ -19,8 +19,7 @@ LARGEST_TO_HASH = 32 * 2**20
 
 
 def is_quick_to_hash(status: MemberStatus) -> bool:
-    """etcd before 3.4 does not report how much of its database is in use."""
-    return (status.db_size_in_use or status.db_size) <= LARGEST_TO_HASH
+    return status.most_in_use <= LARGEST_TO_HASH
 
 
 TOO_LARGE = Unknown("the database is large", "run " + Command("doctor --compare-data"))

@@ -2,7 +2,8 @@
 advisories up to July 2026.
 
 New clusters with a bad release get a warning, because users may need to rebuild an existing one.
-Upgrades to a bad release are refused. Releases that are newer than this table are trusted.
+Upgrades to a bad release are refused. Releases that are newer than this table may be used, but
+`doctor` reports them as unknown.
 """
 
 from __future__ import annotations
@@ -26,6 +27,10 @@ class Flaw:
     def touches(self, version: Version) -> bool:
         return version.line == self.line and self.since <= version.patch < self.fixed
 
+    def __str__(self) -> str:
+        first, last = Version(*self.line, self.since), Version(*self.line, self.fixed - 1)
+        return f"{first}: {self.what}" if first == last else f"{first} to {last}: {self.what}"
+
 
 OLDEST_LINE: Line = (3, 4)
 # Older releases can neither move the leadership nor hash their keys, which an upgrade needs.
@@ -41,6 +46,9 @@ RECOMMENDED = {
     (3, 6): Version(3, 6, 17),
     (3, 7): Version(3, 7, 4),
 }
+
+OLDEST_MAINTAINED: Line = min(RECOMMENDED.keys() - ENDED.keys())
+NEWEST_KNOWN = max(RECOMMENDED.values())
 
 # A new cluster gets the first one that is available: 3.6 is the newest line that many clusters run.
 NEWEST = (RECOMMENDED[3, 6], RECOMMENDED[3, 5], RECOMMENDED[3, 7])
@@ -135,6 +143,11 @@ def flaws_of(version: Version) -> tuple[Flaw, ...]:
     return tuple(flaw for flaw in FLAWS if flaw.touches(version))
 
 
+def lines_up_to(version: Version, target: Line) -> tuple[str, ...]:
+    """Every minor release after this one, such as `3.4`: etcd cannot skip any."""
+    return tuple(f"{target[0]}.{minor}" for minor in range(version.minor + 1, target[1] + 1))
+
+
 def is_suitable(version: Version) -> bool:
     """Whether etcdpilot may choose this release: its line is maintained, and no bug that harms data
     is known."""
@@ -180,6 +193,8 @@ def _age(version: Version) -> str:
         when, last = ENDED[version.line]
         line = f"{version.major}.{version.minor}"
         return f"etcd {line} has had no fixes since {when} ({last} was its last release). Plan an upgrade to a newer version."
+    if version.line > NEWEST_KNOWN.line:
+        return f"etcdpilot does not know etcd {version}. The newest release that it knows is {NEWEST_KNOWN}."
     return _below_the_oldest(version)
 
 

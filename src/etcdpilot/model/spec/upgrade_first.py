@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Part, Remedy, Word
-from etcdpilot.model.etcd.releases import OLDEST_TO_UPGRADE
+from etcdpilot.model.etcd.releases import OLDEST_LINE, OLDEST_TO_UPGRADE, lines_up_to
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 
@@ -48,7 +48,7 @@ class UpgradeFirst:
 
     def upgrade(self) -> tuple[str | Command, ...]:
         """The lines that lead to etcd 3.4."""
-        lines = [f"3.{minor}" for minor in range(self.release.minor + 1, 5)]
+        lines = lines_up_to(self.release, OLDEST_LINE)
         if not self.managed:
             return (f"    Upgrade etcd to {', then to '.join(lines)}, one member at a time.",)
         ours = Command("upgrade 3.4").plus("--etcd-dir DIR" if self.needs_directory else "")

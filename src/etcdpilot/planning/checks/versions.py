@@ -10,9 +10,11 @@ from collections.abc import Iterator
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.releases import (
+    NEWEST_KNOWN,
     OLDEST_LINE,
     OLDEST_TO_UPGRADE,
-    recommended,
+    RECOMMENDED,
+    Line,
     refusals_as_upgrade_target,
 )
 from etcdpilot.model.etcd.versions import Version
@@ -123,7 +125,7 @@ def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         )
         return
     for why in refusals_as_upgrade_target(target):
-        advised = good(*max(target.line, OLDEST_LINE))
+        advised = RECOMMENDED[max(target.line, OLDEST_LINE)]
         remedy = "Use a recommended release:\n" + command(wanted, advised)
         yield Refusal(f"Changing the members to etcd {target} is not possible.", why, remedy, "I19")
     if target.line > first.line:
@@ -193,9 +195,12 @@ def command(wanted: ClusterSpec, release: Version) -> Advice:
     return Remedy(Command("upgrade {}", release).plus(directory))
 
 
-def good(major: int, minor: int) -> Version:
-    first = Version(major, minor, 0)
-    return recommended(first) or first
+def step_to(wanted: ClusterSpec, line: Line, change: str) -> Advice:
+    """The minor release that comes next. It is named only if it is known to exist."""
+    if line not in RECOMMENDED:
+        return f"{change} one minor release at a time. etcdpilot knows no release after {NEWEST_KNOWN}."
+    first = f"{change} to {line[0]}.{line[1]} first, then continue:\n"
+    return first + command(wanted, RECOMMENDED[line])
 
 
 def releases_on_the_way(first: Version, target: Version) -> tuple[Version, ...]:
@@ -204,9 +209,9 @@ def releases_on_the_way(first: Version, target: Version) -> tuple[Version, ...]:
     way = []
     while first.major == target.major and first.line < target.line:
         if first.line == (3, 5) and first < SAFE_FOR_3_6:
-            first = good(3, 5)
-        elif target.minor - first.minor > 1:
-            first = good(first.major, first.minor + 1)
+            first = RECOMMENDED[3, 5]
+        elif target.minor - first.minor > 1 and (first.major, first.minor + 1) in RECOMMENDED:
+            first = RECOMMENDED[first.major, first.minor + 1]
         else:
             break
         way.append(first)
@@ -215,19 +220,17 @@ def releases_on_the_way(first: Version, target: Version) -> tuple[Version, ...]:
 
 def upgrade_refusals(wanted: ClusterSpec, target: Version, first: Version) -> Iterator[Refusal]:
     if target.major != first.major or target.minor - first.minor > 1:
-        step = f"{first.major}.{first.minor + 1}"
         yield Refusal(
             f"etcd {first} cannot be changed to {target} in one step.",
             "Members can only work with members of the next minor release.",
-            f"Upgrade to {step} first, then continue:\n"
-            + command(wanted, good(first.major, first.minor + 1)),
+            step_to(wanted, (first.major, first.minor + 1), "Upgrade"),
             "I19",
         )
     elif first.line == (3, 5) and first < SAFE_FOR_3_6:
         yield Refusal(
             f"etcd {first} cannot be upgraded to {target} yet.",
             f"With data of releases before {SAFE_FOR_3_6}, etcd 3.6 can bring back removed members and old learners.",
-            f"Upgrade to {SAFE_FOR_3_6} or newer first:\n" + command(wanted, good(3, 5)),
+            f"Upgrade to {SAFE_FOR_3_6} or newer first:\n" + command(wanted, RECOMMENDED[3, 5]),
             "I20",
         )
 
@@ -244,7 +247,6 @@ def downgrade_refusals(wanted: ClusterSpec, target: Version, last: Version) -> I
         yield Refusal(
             f"etcd {last} cannot be changed to {target} in one step.",
             "Downgrades go one minor release at a time.",
-            f"Downgrade to {last.major}.{last.minor - 1} first:\n"
-            + command(wanted, good(last.major, last.minor - 1)),
+            step_to(wanted, (last.major, last.minor - 1), "Downgrade"),
             "I19",
         )

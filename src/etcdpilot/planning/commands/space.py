@@ -126,6 +126,7 @@ def is_worth_it(status: MemberStatus, worth: Worth) -> bool:
 
 
 def free_bytes(status: MemberStatus) -> int:
+    """At most. Before 3.4, the whole file may be free."""
     return max(0, status.db_size - status.db_size_in_use)
 
 
@@ -133,6 +134,8 @@ def because(status: MemberStatus) -> str:
     free, size = free_bytes(status), max(1, status.db_size)
     if size < MIB:
         return "it was requested"
+    if not status.db_size_in_use:
+        return f"its database has {size / MIB:.1f} MiB, and this release does not report how much is free"
     return f"{free / MIB:.1f} of {size / MIB:.1f} MiB in its database are free ({100 * free // size} %)"
 
 
@@ -217,7 +220,7 @@ def no_room(observed: Observation, names: list[str]) -> Iterator[Refusal]:
         status, host = observed.etcd.status(name), observed.host(name)
         if not isinstance(status, Known) or not isinstance(host, Known):
             continue
-        needed = int(status.value.db_size_in_use * ROOM_FACTOR) + ROOM_LEFT
+        needed = int(status.value.most_in_use * ROOM_FACTOR) + ROOM_LEFT
         if host.value.machine.free_bytes < needed:
             yield Refusal(
                 f"The disk of {name} has no room for a second copy of the database.",
