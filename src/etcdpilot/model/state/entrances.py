@@ -1,0 +1,57 @@
+"""Endpoints that are not the address of a member, and what they hide."""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import TYPE_CHECKING
+
+from etcdpilot.libs.values import dataclass
+
+if TYPE_CHECKING:
+    from etcdpilot.model.etcd.answers import MemberStatus
+    from etcdpilot.model.reports.evidence import MemberMetrics
+
+
+class EntranceKind(Enum):
+    """`etcd gateway` passes TCP connections on, so a client cannot tell it from a balancer."""
+
+    BALANCER = "balancer"  # each connection may lead to another member
+    PROXY = "proxy"  # each request may
+    FORWARDED = "forwarded"  # all lead to one member, whose own URL cannot be reached
+
+    @property
+    def noun(self) -> str:
+        return {
+            EntranceKind.BALANCER: "a TCP load balancer or an etcd gateway",
+            EntranceKind.PROXY: "a gRPC proxy",
+            EntranceKind.FORWARDED: "a forwarded port, or a load balancer that keeps to one member",
+        }[self]
+
+
+@dataclass(frozen=True, slots=True)
+class Sighting:
+    """A member that answered through an entrance. `reads`: a linearizable read too."""
+
+    status: MemberStatus
+    reads: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Entrance:
+    """`name`: of the endpoint in the connection. `metrics`: of whichever members answered."""
+
+    name: str
+    url: str
+    kind: EntranceKind
+    sightings: tuple[Sighting, ...]
+    metrics: tuple[MemberMetrics, ...] = ()
+    hides_members: bool = False  # it answers the request for the member list with its own
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether its answers cannot be taken for those of one member."""
+        return self.kind is not EntranceKind.FORWARDED
+
+    @property
+    def sentence(self) -> str:
+        return f"{self.url} is {self.kind.noun}."
