@@ -13,7 +13,10 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import read_stored, without_secrets
+from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED
+from etcdpilot.libs.kubernetes.damage import MOST, DamageSearch
 from etcdpilot.libs.kubernetes.decode import decode
 from etcdpilot.libs.kubernetes.schema import type_of
 from etcdpilot.libs.kubernetes.wire import Malformed, by_number, fields
@@ -33,10 +36,21 @@ def stored(example: dict[str, Any]) -> bytes:
 
 def test_every_object_is_decoded_as_by_kubernetes() -> None:
     found = stored_objects()
-    assert len(found) >= 200 and len({each["kind"] for each in found}) >= 39
+    assert len(found) >= 200 and len({each["kind"] for each in found}) >= 55
     for each in found:
         read = read_stored(stored(each))
         assert read is not None and read.whole and read.kind == each["kind"]
+        assert (
+            read.body == {"apiVersion": each["apiVersion"], "kind": each["kind"]} | each["object"]
+        )
+
+
+def test_cbor_is_decoded_as_by_kubernetes() -> None:
+    found = [each for each in stored_objects() if "cbor" in each]
+    assert len(found) >= 55
+    for each in found:
+        read = read_stored(base64.b64decode(each["cbor"]))
+        assert read is not None and read.stored_as == "cbor"
         assert (
             read.body == {"apiVersion": each["apiVersion"], "kind": each["kind"]} | each["object"]
         )
@@ -164,7 +178,14 @@ def test_no_value_of_a_stored_secret_is_shown(number: int) -> None:
 @given(st.binary(max_size=300))
 @settings(max_examples=examples(500), deadline=None)
 def test_arbitrary_bytes_never_crash_the_reader(raw: bytes) -> None:
-    for value in (raw, MAGIC + raw, envelope("v1", "Pod", raw), envelope("x/v1", "Y", raw)):
+    in_cbor = SELF_DESCRIBED + b"\xa3\x44kind\x41A\x4aapiVersion\x42v1\x41x" + raw
+    for value in (
+        raw,
+        in_cbor,
+        MAGIC + raw,
+        envelope("v1", "Pod", raw),
+        envelope("x/v1", "Y", raw),
+    ):
         read = read_stored(value)
         if read is not None:
             json.dumps(read.body)
@@ -226,3 +247,73 @@ def test_a_message_written_by_protobuf_is_decoded(holder: str, seconds: int) -> 
 def test_bytes_that_are_not_a_message_are_refused(raw: bytes) -> None:
     with pytest.raises(Malformed):
         list(fields(raw))
+
+
+def pod(spec: bytes = b"", kind: str = "Pod", api_version: str = "v1") -> bytes:
+    metadata = length_delimited(1, length_delimited(1, b"web"))
+    return envelope(api_version, kind, metadata + length_delimited(2, spec))
+
+
+def search(values: dict[str, bytes]) -> DamageSearch:
+    found = DamageSearch()
+    for key, value in sorted(values.items()):
+        found.add(KeyValue(key.encode(), value, 1, 1, 1, 0))
+    return found
+
+
+def damaged_keys(values: dict[str, bytes]) -> list[str]:
+    return [each.kv.key.decode() for each in search(values).found().first]
+
+
+WIDGET = b'{"apiVersion": "example.org/v1", "kind": "Widget"}'
+WIDGET_IN_CBOR = SELF_DESCRIBED + b"\xa2\x44kind\x46Widget\x4aapiVersion\x42v1"
+OVERHEAD = b"\x82\x02\x0b\x0a\x03cpu\x12\x04\x0a\x021m"
+GOOD = {"/registry/secrets/default/a": envelope("v1", "Secret", b""), "compact_rev_key": b"7"}
+DAMAGED = {
+    "a tag": ("pods", pod(b"\x0e\x03app")),
+    "a number in place of a text": ("pods", pod(b"\x18\x01")),
+    "a quantity": ("pods", pod(OVERHEAD.replace(b"1m", b"1?"))),
+    "the magic bytes": ("pods", pod().replace(b"k8s\0", b"k8s\1")),
+    "the kind": ("pods", pod(kind="Qod")),
+    "the apiVersion": ("pods", pod(api_version="w1")),
+    "cut short": ("pods", pod(b"\x1a\x06Always")[:-2]),
+    "only the magic bytes": ("pods", MAGIC),
+    "empty": ("minions", b""),
+    "the mark of encryption": ("secrets", b"k8s:enb:aescbc:v1:key1:\x01"),
+    "JSON cut short": ("example.org/widgets", WIDGET[:-1]),
+    "JSON without a kind": ("example.org/widgets", WIDGET.replace(b"kind", b"kine")),
+    "CBOR cut short": ("example.org/widgets", WIDGET_IN_CBOR[:-1]),
+    "bytes after CBOR": ("example.org/widgets", WIDGET_IN_CBOR + b"\x00"),
+}
+
+
+@pytest.mark.parametrize("fault", DAMAGED)
+def test_a_damaged_object_is_found_among_good_ones(fault: str) -> None:
+    folder, value = DAMAGED[fault]
+    key = f"/registry/{folder}/default/b"
+    assert damaged_keys(GOOD | {key: value}) == [key]
+
+
+def test_what_cannot_be_judged_is_not_damage() -> None:
+    values = {
+        "/registry/pods/default/with-overhead": pod(OVERHEAD),
+        "/registry/pods/default/newer-field": pod(b"\xf8\x07\x01"),
+        "/registry/pods/default/newer-version": pod(api_version="v2"),
+        "/registry/things/newer-kind": envelope("things.k8s.io/v1beta1", "Thing", b""),
+        "/registry/secrets/default/encrypted": b"k8s:enc:kms:v2:vault:\x0e\xff",
+        "/registry/example.org/widgets/json": WIDGET,
+        "/registry/example.org/widgets/cbor": WIDGET_IN_CBOR,
+        "/registry/never/read": b"by the API server",
+        "/other/services/web": b"10.0.0.1:80",
+    }
+    assert damaged_keys(GOOD | values) == []
+
+
+def test_the_keys_of_another_program_below_registry_are_not_damage() -> None:
+    values = {"/registry/services/web": b"10.0.0.1:80", "/registry/example.org/a": WIDGET}
+    assert damaged_keys(values) == []
+
+
+def test_many_damaged_objects_are_counted_and_only_some_are_kept() -> None:
+    found = search({f"/registry/pods/default/{n}": MAGIC + b"\x0e" for n in range(1000)}).found()
+    assert (found.count, len(found.first)) == (1000, MOST)

@@ -1,10 +1,12 @@
 // Prints the fields of the types in Kubernetes' public API, and example objects as the API server stores them.
 //
 //	kubernetes tables            one line for each type: the numbers, JSON names and kinds of its fields
-//	kubernetes objects COUNT     one JSON line for each object: {"stored": base64, "object": as JSON}
+//	kubernetes objects COUNT     one JSON line for each object: {"stored": base64, "object": as JSON}, and in
+//	                             the second round also "cbor": base64
 package main
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -16,20 +18,26 @@ import (
 	"strings"
 	"time"
 
+	admission "k8s.io/api/admissionregistration/v1"
 	apps "k8s.io/api/apps/v1"
 	autoscaling "k8s.io/api/autoscaling/v2"
 	batch "k8s.io/api/batch/v1"
+	certificates "k8s.io/api/certificates/v1"
 	coordination "k8s.io/api/coordination/v1"
 	core "k8s.io/api/core/v1"
 	discovery "k8s.io/api/discovery/v1"
+	flowcontrol "k8s.io/api/flowcontrol/v1"
 	networking "k8s.io/api/networking/v1"
+	node "k8s.io/api/node/v1"
 	policy "k8s.io/api/policy/v1"
 	rbac "k8s.io/api/rbac/v1"
+	resourceapi "k8s.io/api/resource/v1"
 	scheduling "k8s.io/api/scheduling/v1"
 	storage "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer/cbor"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
@@ -37,23 +45,32 @@ var roots = map[string][]any{
 	"v1": {core.Namespace{}, core.ConfigMap{}, core.Secret{}, core.Pod{}, core.Service{}, core.Endpoints{}, core.Node{},
 		core.ServiceAccount{}, core.Event{}, core.PersistentVolume{}, core.PersistentVolumeClaim{}, core.PodTemplate{},
 		core.ReplicationController{}, core.LimitRange{}, core.ResourceQuota{}, core.RangeAllocation{}},
-	"apps/v1": {apps.Deployment{}, apps.ReplicaSet{}, apps.StatefulSet{}, apps.DaemonSet{}, apps.ControllerRevision{}},
-	"autoscaling/v2":            {autoscaling.HorizontalPodAutoscaler{}},
-	"batch/v1":                  {batch.Job{}, batch.CronJob{}},
-	"coordination.k8s.io/v1":    {coordination.Lease{}},
-	"discovery.k8s.io/v1":       {discovery.EndpointSlice{}},
-	"networking.k8s.io/v1":      {networking.Ingress{}, networking.IngressClass{}, networking.NetworkPolicy{}},
-	"policy/v1":                 {policy.PodDisruptionBudget{}},
+	"apps/v1":                {apps.Deployment{}, apps.ReplicaSet{}, apps.StatefulSet{}, apps.DaemonSet{}, apps.ControllerRevision{}},
+	"autoscaling/v2":         {autoscaling.HorizontalPodAutoscaler{}},
+	"batch/v1":               {batch.Job{}, batch.CronJob{}},
+	"coordination.k8s.io/v1": {coordination.Lease{}},
+	"discovery.k8s.io/v1":    {discovery.EndpointSlice{}},
+	"networking.k8s.io/v1": {networking.Ingress{}, networking.IngressClass{}, networking.NetworkPolicy{},
+		networking.IPAddress{}, networking.ServiceCIDR{}},
+	"admissionregistration.k8s.io/v1": {admission.MutatingWebhookConfiguration{}, admission.ValidatingWebhookConfiguration{},
+		admission.ValidatingAdmissionPolicy{}, admission.ValidatingAdmissionPolicyBinding{}},
+	"certificates.k8s.io/v1":          {certificates.CertificateSigningRequest{}},
+	"flowcontrol.apiserver.k8s.io/v1": {flowcontrol.FlowSchema{}, flowcontrol.PriorityLevelConfiguration{}},
+	"node.k8s.io/v1":                  {node.RuntimeClass{}},
+	"resource.k8s.io/v1": {resourceapi.DeviceClass{}, resourceapi.ResourceClaim{}, resourceapi.ResourceClaimTemplate{},
+		resourceapi.ResourceSlice{}},
+	"policy/v1":                    {policy.PodDisruptionBudget{}},
 	"rbac.authorization.k8s.io/v1": {rbac.Role{}, rbac.RoleBinding{}, rbac.ClusterRole{}, rbac.ClusterRoleBinding{}},
-	"scheduling.k8s.io/v1":      {scheduling.PriorityClass{}},
-	"storage.k8s.io/v1":         {storage.StorageClass{}, storage.CSINode{}, storage.CSIDriver{}, storage.VolumeAttachment{}},
+	"scheduling.k8s.io/v1":         {scheduling.PriorityClass{}},
+	"storage.k8s.io/v1": {storage.StorageClass{}, storage.CSINode{}, storage.CSIDriver{}, storage.VolumeAttachment{},
+		storage.CSIStorageCapacity{}, storage.VolumeAttributesClass{}},
 }
 
 var special = map[reflect.Type]string{
 	reflect.TypeOf(meta.Time{}): "time", reflect.TypeOf(meta.MicroTime{}): "microtime",
 	reflect.TypeOf(meta.Duration{}): "duration", reflect.TypeOf(meta.FieldsV1{}): "json",
 	reflect.TypeOf(runtime.RawExtension{}): "json", reflect.TypeOf(resource.Quantity{}): "quantity",
-	reflect.TypeOf(intstr.IntOrString{}): "intorstring",
+	reflect.TypeOf(intstr.IntOrString{}): "intorstring", reflect.TypeOf(certificates.ExtraValue{}): "strings",
 }
 
 var tables = map[string]string{}
@@ -256,13 +273,13 @@ func printObjects(count int) {
 				if round > 0 {
 					fill(made.Elem(), 0)
 				}
-				printObject(version, reflect.TypeOf(example).Name(), made.Interface())
+				printObject(version, reflect.TypeOf(example).Name(), made.Interface(), round == 1)
 			}
 		}
 	}
 }
 
-func printObject(version, kind string, made any) {
+func printObject(version, kind string, made any, withCBOR bool) {
 	raw, err := made.(interface{ Marshal() ([]byte, error) }).Marshal()
 	if err != nil {
 		panic(err)
@@ -282,8 +299,17 @@ func printObject(version, kind string, made any) {
 		panic(err)
 	}
 	stored := base64.StdEncoding.EncodeToString(append([]byte("k8s\x00"), envelope...))
-	line, _ := json.Marshal(map[string]any{
-		"apiVersion": version, "kind": kind, "stored": stored, "object": json.RawMessage(object)})
+	parts := map[string]any{"apiVersion": version, "kind": kind, "stored": stored, "object": json.RawMessage(object)}
+	if withCBOR {
+		typed := again.(runtime.Object)
+		typed.GetObjectKind().SetGroupVersionKind(unknown.GroupVersionKind())
+		var encoded bytes.Buffer
+		if err := cbor.NewSerializer(nil, nil).Encode(typed, &encoded); err != nil {
+			panic(err)
+		}
+		parts["cbor"] = base64.StdEncoding.EncodeToString(encoded.Bytes())
+	}
+	line, _ := json.Marshal(parts)
 	fmt.Println(string(line))
 }
 

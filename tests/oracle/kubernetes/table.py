@@ -17,11 +17,12 @@ TABLES = ROOT / "src/etcdpilot/libs/kubernetes/tables.py"
 OBJECTS = ROOT / "tests/data/kubernetes/objects.jsonl"
 ROUNDS = 6
 
-HEAD = '''"""The fields of Kubernetes' types, as its public API numbers them (v1.31). Data:
+HEAD = '''"""The fields of Kubernetes' types, as its public API numbers them (v1.34). Data:
 `tests/oracle/kubernetes` writes it.
 
 `Type = number name kind, …` with `-` for a name where JSON has the fields inline (`<`). Kinds: ^ a
-pointer, [] a list, {} a map from strings, then a word or a type; ? is left out of JSON where empty.
+pointer, [] a list, {} a map from strings, then a word or a type; ? is left out of JSON where empty,
+and 0 also if it is an empty struct.
 """
 
 from __future__ import annotations

@@ -14,6 +14,7 @@ from etcdpilot.libs.kubernetes.words import (
     micro_time,
     quantity,
     raw_json,
+    strings,
     time,
 )
 
@@ -28,6 +29,7 @@ WORDS: dict[str, Callable[[bytes], object]] = {
     "quantity": quantity,
     "intorstring": int_or_string,
     "json": raw_json,
+    "strings": strings,
 }
 EMPTY: dict[str, object] = {
     "string": "",
@@ -40,16 +42,18 @@ EMPTY: dict[str, object] = {
 
 
 def decode(type_name: str, message: bytes) -> Document:
-    """A message of this type. Raises Malformed if the bytes are not a message."""
+    """A message of this type. Raises Malformed where the API server refuses the bytes too."""
     rules = rules_of(type_name)
     seen: dict[int, object] = {}
     strange: Document = {}
     for field in fields(message):
         rule = rules.get(field.number)
-        if rule is None or not _fits(rule, field):
+        if rule is None or _is_packed(rule, field):
             _strange(strange, field)
-        else:
+        elif _fits(rule, field):
             _take(seen, rule, field)
+        else:
+            raise Malformed(f"wire type {field.wire_type} for the field {rule.name}")
     found: Document = {}
     for rule in rules.values():
         _put(found, rule, seen)
@@ -59,6 +63,11 @@ def decode(type_name: str, message: bytes) -> Document:
 def _fits(rule: FieldRule, field: Field) -> bool:
     number = rule.kind in ("int", "bool") and rule.shape != "map"
     return field.wire_type == (VARINT if number else BYTES)
+
+
+def _is_packed(rule: FieldRule, field: Field) -> bool:
+    """Kubernetes reads lists of numbers in this form, but does not write it."""
+    return rule.shape == "list" and rule.kind in ("int", "bool") and field.wire_type == BYTES
 
 
 def _strange(found: Document, field: Field) -> None:
@@ -120,6 +129,8 @@ def _put(found: Document, rule: FieldRule, seen: dict[int, object]) -> None:
         return
     else:
         value = None if rule.nullable else _default(rule.kind)
+    if rule.omit_zero and not rule.nullable and value == _default(rule.kind):
+        return
     if rule.inline and isinstance(value, dict):
         found.update(value)
     elif not (rule.inline and value is None):

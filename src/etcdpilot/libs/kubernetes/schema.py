@@ -22,6 +22,7 @@ class FieldRule:
     pointer: bool
     omit_empty: bool
     inline: bool
+    omit_zero: bool
 
     @property
     def nullable(self) -> bool:
@@ -36,6 +37,10 @@ _KIND = re.compile(r"(?P<pointer>\^?)(?P<shape>\[\]|\{\}|)(?P<kind>[\w.]+)(?P<fl
 def type_of(api_version: str, kind: str) -> str | None:
     """The table of a kind. None if there is none."""
     return _kinds().get((api_version, kind))
+
+
+def known_kinds() -> frozenset[str]:
+    return frozenset(kind for _, kind in _kinds())
 
 
 @functools.cache
@@ -71,6 +76,5 @@ def _rule(text: str) -> FieldRule | None:
     assert found is not None, text
     shape = {"[]": "list", "{}": "map", "": "one"}[found["shape"]]
     flags = found["flags"]
-    return FieldRule(
-        int(number), name, found["kind"], shape, bool(found["pointer"]), "?" in flags, "<" in flags
-    )
+    pointer, marks = bool(found["pointer"]), ("?" in flags, "<" in flags, "0" in flags)
+    return FieldRule(int(number), name, found["kind"], shape, pointer, *marks)

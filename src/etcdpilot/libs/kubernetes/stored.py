@@ -1,5 +1,5 @@
-r"""A value of the API server: `k8s\0` and an envelope around protobuf, or JSON with an apiVersion
-and a kind.
+r"""A value of the API server: `k8s\0` and an envelope around protobuf, or JSON or CBOR with an
+apiVersion and a kind.
 
 The envelope is runtime.Unknown: 1 the type (1 apiVersion, 2 kind), 2 the object, 3 its encoding, 4
 its media type.
@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED, from_cbor
 from etcdpilot.libs.kubernetes.wire import BYTES, Field, Malformed, by_number, fields
 from etcdpilot.libs.values import dataclass
 
@@ -23,7 +24,8 @@ ENCRYPTED = b"k8s:enc:"
 @dataclass(frozen=True, slots=True)
 class KubernetesObject:
     """`body` is the object as JSON, or None with `note` saying why it cannot be shown; `whole` is
-    False if some fields are shown by number. `stored_as` is "protobuf", "json" or "encrypted".
+    False if some fields are shown by number. `stored_as` is "protobuf", "json", "cbor" or
+    "encrypted".
     """
 
     api_version: str
@@ -46,19 +48,28 @@ def read_stored(value: bytes) -> KubernetesObject | None:
         )
         note = f"encrypted at rest by the API server: {provider}"
         return KubernetesObject("", "", "", "", None, "encrypted", whole=False, note=note)
+    if value.startswith(SELF_DESCRIBED):
+        try:
+            return _from_document(from_cbor(value), "cbor")
+        except Malformed:
+            return None  # other programs write CBOR too
     return _from_json(value) if value[:1] == b"{" else None
 
 
 def _from_json(value: bytes) -> KubernetesObject | None:
     try:
-        body = json.loads(value)
+        body = json.loads(value.decode("utf-8", errors="replace"))  # as Go does
     except (ValueError, RecursionError):
         return None
+    return _from_document(body, "json")
+
+
+def _from_document(body: object, stored_as: str) -> KubernetesObject | None:
     if not isinstance(body, dict) or not all(
         isinstance(body.get(word), str) for word in ("apiVersion", "kind")
     ):
         return None
-    return _object(body["apiVersion"], body["kind"], body, "json")
+    return _object(body["apiVersion"], body["kind"], body, stored_as)
 
 
 def _from_envelope(envelope: bytes) -> KubernetesObject:

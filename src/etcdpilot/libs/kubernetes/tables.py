@@ -1,13 +1,19 @@
-"""The fields of Kubernetes' types, as its public API numbers them (v1.31). Data:
+"""The fields of Kubernetes' types, as its public API numbers them (v1.34). Data:
 `tests/oracle/kubernetes` writes it.
 
 `Type = number name kind, …` with `-` for a name where JSON has the fields inline (`<`). Kinds: ^ a
-pointer, [] a list, {} a map from strings, then a word or a type; ? is left out of JSON where empty.
+pointer, [] a list, {} a map from strings, then a word or a type; ? is left out of JSON where empty,
+and 0 also if it is an empty struct.
 """
 
 from __future__ import annotations
 
 KINDS = """
+admissionregistration.k8s.io/v1 MutatingWebhookConfiguration = admissionregistration.MutatingWebhookConfiguration
+admissionregistration.k8s.io/v1 ValidatingWebhookConfiguration = admissionregistration.ValidatingWebhookConfiguration
+admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy = admissionregistration.ValidatingAdmissionPolicy
+admissionregistration.k8s.io/v1 ValidatingAdmissionPolicyBinding =
+  admissionregistration.ValidatingAdmissionPolicyBinding
 apps/v1 Deployment = apps.Deployment
 apps/v1 ReplicaSet = apps.ReplicaSet
 apps/v1 StatefulSet = apps.StatefulSet
@@ -16,21 +22,33 @@ apps/v1 ControllerRevision = apps.ControllerRevision
 autoscaling/v2 HorizontalPodAutoscaler = autoscaling.HorizontalPodAutoscaler
 batch/v1 Job = batch.Job
 batch/v1 CronJob = batch.CronJob
+certificates.k8s.io/v1 CertificateSigningRequest = certificates.CertificateSigningRequest
 coordination.k8s.io/v1 Lease = coordination.Lease
 discovery.k8s.io/v1 EndpointSlice = discovery.EndpointSlice
+flowcontrol.apiserver.k8s.io/v1 FlowSchema = flowcontrol.FlowSchema
+flowcontrol.apiserver.k8s.io/v1 PriorityLevelConfiguration = flowcontrol.PriorityLevelConfiguration
 networking.k8s.io/v1 Ingress = networking.Ingress
 networking.k8s.io/v1 IngressClass = networking.IngressClass
 networking.k8s.io/v1 NetworkPolicy = networking.NetworkPolicy
+networking.k8s.io/v1 IPAddress = networking.IPAddress
+networking.k8s.io/v1 ServiceCIDR = networking.ServiceCIDR
+node.k8s.io/v1 RuntimeClass = node.RuntimeClass
 policy/v1 PodDisruptionBudget = policy.PodDisruptionBudget
 rbac.authorization.k8s.io/v1 Role = rbac.Role
 rbac.authorization.k8s.io/v1 RoleBinding = rbac.RoleBinding
 rbac.authorization.k8s.io/v1 ClusterRole = rbac.ClusterRole
 rbac.authorization.k8s.io/v1 ClusterRoleBinding = rbac.ClusterRoleBinding
+resource.k8s.io/v1 DeviceClass = resource.DeviceClass
+resource.k8s.io/v1 ResourceClaim = resource.ResourceClaim
+resource.k8s.io/v1 ResourceClaimTemplate = resource.ResourceClaimTemplate
+resource.k8s.io/v1 ResourceSlice = resource.ResourceSlice
 scheduling.k8s.io/v1 PriorityClass = scheduling.PriorityClass
 storage.k8s.io/v1 StorageClass = storage.StorageClass
 storage.k8s.io/v1 CSINode = storage.CSINode
 storage.k8s.io/v1 CSIDriver = storage.CSIDriver
 storage.k8s.io/v1 VolumeAttachment = storage.VolumeAttachment
+storage.k8s.io/v1 CSIStorageCapacity = storage.CSIStorageCapacity
+storage.k8s.io/v1 VolumeAttributesClass = storage.VolumeAttributesClass
 v1 Namespace = Namespace
 v1 ConfigMap = ConfigMap
 v1 Secret = Secret
@@ -83,13 +101,17 @@ ConfigMapProjection = 1 - LocalObjectReference<, 2 items []KeyToPath?, 4 optiona
 ConfigMapVolumeSource = 1 - LocalObjectReference<, 2 items []KeyToPath?, 3 defaultMode ^int?, 4 optional ^bool?
 Container = 1 name string, 2 image string?, 3 command []string?, 4 args []string?, 5 workingDir string?, 6 ports
   []ContainerPort?, 19 envFrom []EnvFromSource?, 7 env []EnvVar?, 8 resources ResourceRequirements?, 23 resizePolicy
-  []ContainerResizePolicy?, 24 restartPolicy ^string?, 9 volumeMounts []VolumeMount?, 21 volumeDevices
-  []VolumeDevice?, 10 livenessProbe ^Probe?, 11 readinessProbe ^Probe?, 22 startupProbe ^Probe?, 12 lifecycle
-  ^Lifecycle?, 13 terminationMessagePath string?, 20 terminationMessagePolicy string?, 14 imagePullPolicy string?, 15
-  securityContext ^SecurityContext?, 16 stdin bool?, 17 stdinOnce bool?, 18 tty bool?
+  []ContainerResizePolicy?, 24 restartPolicy ^string?, 25 restartPolicyRules []ContainerRestartRule?, 9 volumeMounts
+  []VolumeMount?, 21 volumeDevices []VolumeDevice?, 10 livenessProbe ^Probe?, 11 readinessProbe ^Probe?, 22
+  startupProbe ^Probe?, 12 lifecycle ^Lifecycle?, 13 terminationMessagePath string?, 20 terminationMessagePolicy
+  string?, 14 imagePullPolicy string?, 15 securityContext ^SecurityContext?, 16 stdin bool?, 17 stdinOnce bool?, 18
+  tty bool?
+ContainerExtendedResourceRequest = 1 containerName string, 2 resourceName string, 3 requestName string
 ContainerImage = 1 names []string, 2 sizeBytes int?
 ContainerPort = 1 name string?, 2 hostPort int?, 3 containerPort int, 4 protocol string?, 5 hostIP string?
 ContainerResizePolicy = 1 resourceName string, 2 restartPolicy string
+ContainerRestartRule = 1 action string?, 2 exitCodes ^ContainerRestartRuleOnExitCodes?
+ContainerRestartRuleOnExitCodes = 1 operator string?, 2 values []int?
 ContainerState = 1 waiting ^ContainerStateWaiting?, 2 running ^ContainerStateRunning?, 3 terminated
   ^ContainerStateTerminated?
 ContainerStateRunning = 1 startedAt time?
@@ -99,7 +121,7 @@ ContainerStateWaiting = 1 reason string?, 2 message string?
 ContainerStatus = 1 name string, 2 state ContainerState?, 3 lastState ContainerState?, 4 ready bool, 5 restartCount
   int, 6 image string, 7 imageID string, 8 containerID string?, 9 started ^bool?, 10 allocatedResources {}quantity?,
   11 resources ^ResourceRequirements?, 12 volumeMounts []VolumeMountStatus?, 13 user ^ContainerUser?, 14
-  allocatedResourcesStatus []ResourceStatus?
+  allocatedResourcesStatus []ResourceStatus?, 15 stopSignal ^string?
 ContainerUser = 1 linux ^LinuxContainerUser?
 DaemonEndpoint = 1 Port int
 DownwardAPIProjection = 1 items []DownwardAPIVolumeFile?
@@ -114,14 +136,15 @@ Endpoints = 1 metadata meta.ObjectMeta?, 2 subsets []EndpointSubset?
 EnvFromSource = 1 prefix string?, 2 configMapRef ^ConfigMapEnvSource?, 3 secretRef ^SecretEnvSource?
 EnvVar = 1 name string, 2 value string?, 3 valueFrom ^EnvVarSource?
 EnvVarSource = 1 fieldRef ^ObjectFieldSelector?, 2 resourceFieldRef ^ResourceFieldSelector?, 3 configMapKeyRef
-  ^ConfigMapKeySelector?, 4 secretKeyRef ^SecretKeySelector?
+  ^ConfigMapKeySelector?, 4 secretKeyRef ^SecretKeySelector?, 5 fileKeyRef ^FileKeySelector?
 EphemeralContainer = 1 - EphemeralContainerCommon<, 2 targetContainerName string?
 EphemeralContainerCommon = 1 name string, 2 image string?, 3 command []string?, 4 args []string?, 5 workingDir
   string?, 6 ports []ContainerPort?, 19 envFrom []EnvFromSource?, 7 env []EnvVar?, 8 resources ResourceRequirements?,
-  23 resizePolicy []ContainerResizePolicy?, 24 restartPolicy ^string?, 9 volumeMounts []VolumeMount?, 21 volumeDevices
-  []VolumeDevice?, 10 livenessProbe ^Probe?, 11 readinessProbe ^Probe?, 22 startupProbe ^Probe?, 12 lifecycle
-  ^Lifecycle?, 13 terminationMessagePath string?, 20 terminationMessagePolicy string?, 14 imagePullPolicy string?, 15
-  securityContext ^SecurityContext?, 16 stdin bool?, 17 stdinOnce bool?, 18 tty bool?
+  23 resizePolicy []ContainerResizePolicy?, 24 restartPolicy ^string?, 25 restartPolicyRules []ContainerRestartRule?,
+  9 volumeMounts []VolumeMount?, 21 volumeDevices []VolumeDevice?, 10 livenessProbe ^Probe?, 11 readinessProbe
+  ^Probe?, 22 startupProbe ^Probe?, 12 lifecycle ^Lifecycle?, 13 terminationMessagePath string?, 20
+  terminationMessagePolicy string?, 14 imagePullPolicy string?, 15 securityContext ^SecurityContext?, 16 stdin bool?,
+  17 stdinOnce bool?, 18 tty bool?
 EphemeralVolumeSource = 1 volumeClaimTemplate ^PersistentVolumeClaimTemplate?
 Event = 1 metadata meta.ObjectMeta, 2 involvedObject ObjectReference, 3 reason string?, 4 message string?, 5 source
   EventSource?, 6 firstTimestamp time?, 7 lastTimestamp time?, 8 count int?, 9 type string?, 10 eventTime microtime?,
@@ -131,6 +154,7 @@ EventSeries = 1 count int?, 2 lastObservedTime microtime?
 EventSource = 1 component string?, 2 host string?
 ExecAction = 1 command []string?
 FCVolumeSource = 1 targetWWNs []string?, 2 lun ^int?, 3 fsType string?, 4 readOnly bool?, 5 wwids []string?
+FileKeySelector = 1 volumeName string, 2 path string, 3 key string, 4 optional ^bool?
 FlexPersistentVolumeSource = 1 driver string, 2 fsType string?, 3 secretRef ^SecretReference?, 4 readOnly bool?, 5
   options {}string?
 FlexVolumeSource = 1 driver string, 2 fsType string?, 3 secretRef ^LocalObjectReference?, 4 readOnly bool?, 5 options
@@ -154,7 +178,7 @@ ISCSIVolumeSource = 1 targetPortal string, 2 iqn string, 3 lun int, 4 iscsiInter
   ^LocalObjectReference?, 12 initiatorName ^string?
 ImageVolumeSource = 1 reference string?, 2 pullPolicy string?
 KeyToPath = 1 key string, 2 path string, 3 mode ^int?
-Lifecycle = 1 postStart ^LifecycleHandler?, 2 preStop ^LifecycleHandler?
+Lifecycle = 1 postStart ^LifecycleHandler?, 2 preStop ^LifecycleHandler?, 3 stopSignal ^string?
 LifecycleHandler = 1 exec ^ExecAction?, 2 httpGet ^HTTPGetAction?, 3 tcpSocket ^TCPSocketAction?, 4 sleep
   ^SleepAction?
 LimitRange = 1 metadata meta.ObjectMeta?, 2 spec LimitRangeSpec?
@@ -194,9 +218,10 @@ NodeStatus = 1 capacity {}quantity?, 2 allocatable {}quantity?, 3 phase string?,
   addresses []NodeAddress?, 6 daemonEndpoints NodeDaemonEndpoints?, 7 nodeInfo NodeSystemInfo?, 8 images
   []ContainerImage?, 9 volumesInUse []string?, 10 volumesAttached []AttachedVolume?, 11 config ^NodeConfigStatus?, 12
   runtimeHandlers []NodeRuntimeHandler?, 13 features ^NodeFeatures?
+NodeSwapStatus = 1 capacity ^int?
 NodeSystemInfo = 1 machineID string, 2 systemUUID string, 3 bootID string, 4 kernelVersion string, 5 osImage string, 6
   containerRuntimeVersion string, 7 kubeletVersion string, 8 kubeProxyVersion string, 9 operatingSystem string, 10
-  architecture string
+  architecture string, 11 swap ^NodeSwapStatus?
 ObjectFieldSelector = 1 apiVersion string?, 2 fieldPath string
 ObjectReference = 1 kind string?, 2 namespace string?, 3 name string?, 4 uid string?, 5 apiVersion string?, 6
   resourceVersion string?, 7 fieldPath string?
@@ -235,10 +260,13 @@ PodAffinityTerm = 1 labelSelector ^meta.LabelSelector?, 2 namespaces []string?, 
   namespaceSelector ^meta.LabelSelector?, 5 matchLabelKeys []string?, 6 mismatchLabelKeys []string?
 PodAntiAffinity = 1 requiredDuringSchedulingIgnoredDuringExecution []PodAffinityTerm?, 2
   preferredDuringSchedulingIgnoredDuringExecution []WeightedPodAffinityTerm?
-PodCondition = 1 type string, 2 status string, 3 lastProbeTime time?, 4 lastTransitionTime time?, 5 reason string?, 6
-  message string?
+PodCertificateProjection = 1 signerName string?, 2 keyType string?, 3 maxExpirationSeconds ^int?, 4
+  credentialBundlePath string?, 5 keyPath string?, 6 certificateChainPath string?
+PodCondition = 1 type string, 7 observedGeneration int?, 2 status string, 3 lastProbeTime time?, 4 lastTransitionTime
+  time?, 5 reason string?, 6 message string?
 PodDNSConfig = 1 nameservers []string?, 2 searches []string?, 3 options []PodDNSConfigOption?
 PodDNSConfigOption = 1 name string?, 2 value ^string?
+PodExtendedResourceClaimStatus = 1 requestMappings []ContainerExtendedResourceRequest, 2 resourceClaimName string
 PodIP = 1 ip string
 PodOS = 1 name string
 PodReadinessGate = 1 conditionType string
@@ -248,7 +276,7 @@ PodSchedulingGate = 1 name string
 PodSecurityContext = 1 seLinuxOptions ^SELinuxOptions?, 8 windowsOptions ^WindowsSecurityContextOptions?, 2 runAsUser
   ^int?, 6 runAsGroup ^int?, 3 runAsNonRoot ^bool?, 4 supplementalGroups []int?, 12 supplementalGroupsPolicy ^string?,
   5 fsGroup ^int?, 7 sysctls []Sysctl?, 9 fsGroupChangePolicy ^string?, 10 seccompProfile ^SeccompProfile?, 11
-  appArmorProfile ^AppArmorProfile?
+  appArmorProfile ^AppArmorProfile?, 13 seLinuxChangePolicy ^string?
 PodSpec = 1 volumes []Volume?, 20 initContainers []Container?, 2 containers []Container, 34 ephemeralContainers
   []EphemeralContainer?, 3 restartPolicy string?, 4 terminationGracePeriodSeconds ^int?, 5 activeDeadlineSeconds
   ^int?, 6 dnsPolicy string?, 7 nodeSelector {}string?, 8 serviceAccountName string?, 9 serviceAccount string?, 21
@@ -259,11 +287,13 @@ PodSpec = 1 volumes []Volume?, 20 initContainers []Container?, 2 containers []Co
   26 dnsConfig ^PodDNSConfig?, 28 readinessGates []PodReadinessGate?, 29 runtimeClassName ^string?, 30
   enableServiceLinks ^bool?, 31 preemptionPolicy ^string?, 32 overhead {}quantity?, 33 topologySpreadConstraints
   []TopologySpreadConstraint?, 35 setHostnameAsFQDN ^bool?, 36 os ^PodOS?, 37 hostUsers ^bool?, 38 schedulingGates
-  []PodSchedulingGate?, 39 resourceClaims []PodResourceClaim?
-PodStatus = 1 phase string?, 2 conditions []PodCondition?, 3 message string?, 4 reason string?, 11 nominatedNodeName
-  string?, 5 hostIP string?, 16 hostIPs []HostIP?, 6 podIP string?, 12 podIPs []PodIP?, 7 startTime ^time?, 10
-  initContainerStatuses []ContainerStatus?, 8 containerStatuses []ContainerStatus?, 9 qosClass string?, 13
-  ephemeralContainerStatuses []ContainerStatus?, 14 resize string?, 15 resourceClaimStatuses []PodResourceClaimStatus?
+  []PodSchedulingGate?, 39 resourceClaims []PodResourceClaim?, 40 resources ^ResourceRequirements?, 41
+  hostnameOverride ^string?
+PodStatus = 17 observedGeneration int?, 1 phase string?, 2 conditions []PodCondition?, 3 message string?, 4 reason
+  string?, 11 nominatedNodeName string?, 5 hostIP string?, 16 hostIPs []HostIP?, 6 podIP string?, 12 podIPs []PodIP?,
+  7 startTime ^time?, 10 initContainerStatuses []ContainerStatus?, 8 containerStatuses []ContainerStatus?, 9 qosClass
+  string?, 13 ephemeralContainerStatuses []ContainerStatus?, 14 resize string?, 15 resourceClaimStatuses
+  []PodResourceClaimStatus?, 18 extendedResourceClaimStatus ^PodExtendedResourceClaimStatus?
 PodTemplate = 1 metadata meta.ObjectMeta?, 2 template PodTemplateSpec?
 PodTemplateSpec = 1 metadata meta.ObjectMeta?, 2 spec PodSpec?
 PortStatus = 1 port int, 2 protocol string, 3 error ^string?
@@ -354,7 +384,7 @@ VolumeMountStatus = 1 name string, 2 mountPath string, 3 readOnly bool?, 4 recur
 VolumeNodeAffinity = 1 required ^NodeSelector?
 VolumeProjection = 1 secret ^SecretProjection?, 2 downwardAPI ^DownwardAPIProjection?, 3 configMap
   ^ConfigMapProjection?, 4 serviceAccountToken ^ServiceAccountTokenProjection?, 5 clusterTrustBundle
-  ^ClusterTrustBundleProjection?
+  ^ClusterTrustBundleProjection?, 6 podCertificate ^PodCertificateProjection?
 VolumeResourceRequirements = 1 limits {}quantity?, 2 requests {}quantity?
 VolumeSource = 1 hostPath ^HostPathVolumeSource?, 2 emptyDir ^EmptyDirVolumeSource?, 3 gcePersistentDisk
   ^GCEPersistentDiskVolumeSource?, 4 awsElasticBlockStore ^AWSElasticBlockStoreVolumeSource?, 5 gitRepo
@@ -372,6 +402,53 @@ VsphereVirtualDiskVolumeSource = 1 volumePath string, 2 fsType string?, 3 storag
 WeightedPodAffinityTerm = 1 weight int, 2 podAffinityTerm PodAffinityTerm
 WindowsSecurityContextOptions = 1 gmsaCredentialSpecName ^string?, 2 gmsaCredentialSpec ^string?, 3 runAsUserName
   ^string?, 4 hostProcess ^bool?
+admissionregistration.AuditAnnotation = 1 key string, 2 valueExpression string
+admissionregistration.ExpressionWarning = 2 fieldRef string, 3 warning string
+admissionregistration.MatchCondition = 1 name string, 2 expression string
+admissionregistration.MatchResources = 1 namespaceSelector ^meta.LabelSelector?, 2 objectSelector
+  ^meta.LabelSelector?, 3 resourceRules []admissionregistration.NamedRuleWithOperations?, 4 excludeResourceRules
+  []admissionregistration.NamedRuleWithOperations?, 7 matchPolicy ^string?
+admissionregistration.MutatingWebhook = 1 name string, 2 clientConfig admissionregistration.WebhookClientConfig, 3
+  rules []admissionregistration.RuleWithOperations?, 4 failurePolicy ^string?, 9 matchPolicy ^string?, 5
+  namespaceSelector ^meta.LabelSelector?, 11 objectSelector ^meta.LabelSelector?, 6 sideEffects ^string, 7
+  timeoutSeconds ^int?, 8 admissionReviewVersions []string, 10 reinvocationPolicy ^string?, 12 matchConditions
+  []admissionregistration.MatchCondition?
+admissionregistration.MutatingWebhookConfiguration = 1 metadata meta.ObjectMeta?, 2 webhooks
+  []admissionregistration.MutatingWebhook?
+admissionregistration.NamedRuleWithOperations = 1 resourceNames []string?, 2 -
+  admissionregistration.RuleWithOperations<
+admissionregistration.ParamKind = 1 apiVersion string?, 2 kind string?
+admissionregistration.ParamRef = 1 name string?, 2 namespace string?, 3 selector ^meta.LabelSelector?, 4
+  parameterNotFoundAction ^string?
+admissionregistration.Rule = 1 apiGroups []string?, 2 apiVersions []string?, 3 resources []string?, 4 scope ^string?
+admissionregistration.RuleWithOperations = 1 operations []string?, 2 - admissionregistration.Rule<
+admissionregistration.ServiceReference = 1 namespace string, 2 name string, 3 path ^string?, 4 port ^int?
+admissionregistration.TypeChecking = 1 expressionWarnings []admissionregistration.ExpressionWarning?
+admissionregistration.ValidatingAdmissionPolicy = 1 metadata meta.ObjectMeta?, 2 spec
+  admissionregistration.ValidatingAdmissionPolicySpec?, 3 status
+  admissionregistration.ValidatingAdmissionPolicyStatus?
+admissionregistration.ValidatingAdmissionPolicyBinding = 1 metadata meta.ObjectMeta?, 2 spec
+  admissionregistration.ValidatingAdmissionPolicyBindingSpec?
+admissionregistration.ValidatingAdmissionPolicyBindingSpec = 1 policyName string?, 2 paramRef
+  ^admissionregistration.ParamRef?, 3 matchResources ^admissionregistration.MatchResources?, 4 validationActions
+  []string?
+admissionregistration.ValidatingAdmissionPolicySpec = 1 paramKind ^admissionregistration.ParamKind?, 2
+  matchConstraints ^admissionregistration.MatchResources?, 3 validations []admissionregistration.Validation?, 4
+  failurePolicy ^string?, 5 auditAnnotations []admissionregistration.AuditAnnotation?, 6 matchConditions
+  []admissionregistration.MatchCondition?, 7 variables []admissionregistration.Variable?
+admissionregistration.ValidatingAdmissionPolicyStatus = 1 observedGeneration int?, 2 typeChecking
+  ^admissionregistration.TypeChecking?, 3 conditions []meta.Condition?
+admissionregistration.ValidatingWebhook = 1 name string, 2 clientConfig admissionregistration.WebhookClientConfig, 3
+  rules []admissionregistration.RuleWithOperations?, 4 failurePolicy ^string?, 9 matchPolicy ^string?, 5
+  namespaceSelector ^meta.LabelSelector?, 10 objectSelector ^meta.LabelSelector?, 6 sideEffects ^string, 7
+  timeoutSeconds ^int?, 8 admissionReviewVersions []string, 11 matchConditions []admissionregistration.MatchCondition?
+admissionregistration.ValidatingWebhookConfiguration = 1 metadata meta.ObjectMeta?, 2 webhooks
+  []admissionregistration.ValidatingWebhook?
+admissionregistration.Validation = 1 expression string, 2 message string?, 3 reason ^string?, 4 messageExpression
+  string?
+admissionregistration.Variable = 1 name string, 2 expression string
+admissionregistration.WebhookClientConfig = 3 url ^string?, 1 service ^admissionregistration.ServiceReference?, 2
+  caBundle bytes?
 apps.ControllerRevision = 1 metadata meta.ObjectMeta?, 2 data json?, 3 revision int
 apps.DaemonSet = 1 metadata meta.ObjectMeta?, 2 spec apps.DaemonSetSpec?, 3 status apps.DaemonSetStatus?
 apps.DaemonSetCondition = 1 type string, 2 status string, 3 lastTransitionTime time?, 4 reason string?, 5 message
@@ -389,15 +466,16 @@ apps.DeploymentSpec = 1 replicas ^int?, 2 selector ^meta.LabelSelector, 3 templa
   apps.DeploymentStrategy?, 5 minReadySeconds int?, 6 revisionHistoryLimit ^int?, 7 paused bool?, 9
   progressDeadlineSeconds ^int?
 apps.DeploymentStatus = 1 observedGeneration int?, 2 replicas int?, 3 updatedReplicas int?, 7 readyReplicas int?, 4
-  availableReplicas int?, 5 unavailableReplicas int?, 6 conditions []apps.DeploymentCondition?, 8 collisionCount ^int?
+  availableReplicas int?, 5 unavailableReplicas int?, 9 terminatingReplicas ^int?, 6 conditions
+  []apps.DeploymentCondition?, 8 collisionCount ^int?
 apps.DeploymentStrategy = 1 type string?, 2 rollingUpdate ^apps.RollingUpdateDeployment?
 apps.ReplicaSet = 1 metadata meta.ObjectMeta?, 2 spec apps.ReplicaSetSpec?, 3 status apps.ReplicaSetStatus?
 apps.ReplicaSetCondition = 1 type string, 2 status string, 3 lastTransitionTime time?, 4 reason string?, 5 message
   string?
 apps.ReplicaSetSpec = 1 replicas ^int?, 4 minReadySeconds int?, 2 selector ^meta.LabelSelector, 3 template
   PodTemplateSpec?
-apps.ReplicaSetStatus = 1 replicas int, 2 fullyLabeledReplicas int?, 4 readyReplicas int?, 5 availableReplicas int?, 3
-  observedGeneration int?, 6 conditions []apps.ReplicaSetCondition?
+apps.ReplicaSetStatus = 1 replicas int, 2 fullyLabeledReplicas int?, 4 readyReplicas int?, 5 availableReplicas int?, 7
+  terminatingReplicas ^int?, 3 observedGeneration int?, 6 conditions []apps.ReplicaSetCondition?
 apps.RollingUpdateDaemonSet = 1 maxUnavailable ^intorstring?, 2 maxSurge ^intorstring?
 apps.RollingUpdateDeployment = 1 maxUnavailable ^intorstring?, 2 maxSurge ^intorstring?
 apps.RollingUpdateStatefulSetStrategy = 1 partition ^int?, 2 maxUnavailable ^intorstring?
@@ -422,7 +500,7 @@ autoscaling.ExternalMetricSource = 1 metric autoscaling.MetricIdentifier, 2 targ
 autoscaling.ExternalMetricStatus = 1 metric autoscaling.MetricIdentifier, 2 current autoscaling.MetricValueStatus
 autoscaling.HPAScalingPolicy = 1 type string, 2 value int, 3 periodSeconds int
 autoscaling.HPAScalingRules = 3 stabilizationWindowSeconds ^int?, 1 selectPolicy ^string?, 2 policies
-  []autoscaling.HPAScalingPolicy?
+  []autoscaling.HPAScalingPolicy?, 4 tolerance ^quantity?
 autoscaling.HorizontalPodAutoscaler = 1 metadata meta.ObjectMeta?, 2 spec autoscaling.HorizontalPodAutoscalerSpec?, 3
   status autoscaling.HorizontalPodAutoscalerStatus?
 autoscaling.HorizontalPodAutoscalerBehavior = 1 scaleUp ^autoscaling.HPAScalingRules?, 2 scaleDown
@@ -477,6 +555,14 @@ batch.PodFailurePolicyRule = 1 action string, 2 onExitCodes ^batch.PodFailurePol
 batch.SuccessPolicy = 1 rules []batch.SuccessPolicyRule
 batch.SuccessPolicyRule = 1 succeededIndexes ^string?, 2 succeededCount ^int?
 batch.UncountedTerminatedPods = 1 succeeded []string?, 2 failed []string?
+certificates.CertificateSigningRequest = 1 metadata meta.ObjectMeta?, 2 spec
+  certificates.CertificateSigningRequestSpec, 3 status certificates.CertificateSigningRequestStatus?
+certificates.CertificateSigningRequestCondition = 1 type string, 6 status string, 2 reason string?, 3 message string?,
+  4 lastUpdateTime time?, 5 lastTransitionTime time?
+certificates.CertificateSigningRequestSpec = 1 request bytes, 7 signerName string, 8 expirationSeconds ^int?, 5 usages
+  []string?, 2 username string?, 3 uid string?, 4 groups []string?, 6 extra {}strings?
+certificates.CertificateSigningRequestStatus = 1 conditions []certificates.CertificateSigningRequestCondition?, 2
+  certificate bytes?
 coordination.Lease = 1 metadata meta.ObjectMeta?, 2 spec coordination.LeaseSpec?
 coordination.LeaseSpec = 1 holderIdentity ^string?, 2 leaseDurationSeconds ^int?, 3 acquireTime ^microtime?, 4
   renewTime ^microtime?, 5 leaseTransitions ^int?, 6 strategy ^string?, 7 preferredHolder ^string?
@@ -484,11 +570,44 @@ discovery.Endpoint = 1 addresses []string, 2 conditions discovery.EndpointCondit
   targetRef ^ObjectReference?, 5 deprecatedTopology {}string?, 6 nodeName ^string?, 7 zone ^string?, 8 hints
   ^discovery.EndpointHints?
 discovery.EndpointConditions = 1 ready ^bool?, 2 serving ^bool?, 3 terminating ^bool?
-discovery.EndpointHints = 1 forZones []discovery.ForZone?
+discovery.EndpointHints = 1 forZones []discovery.ForZone?, 2 forNodes []discovery.ForNode?
 discovery.EndpointPort = 1 name ^string?, 2 protocol ^string?, 3 port ^int?, 4 appProtocol ^string?
 discovery.EndpointSlice = 1 metadata meta.ObjectMeta?, 4 addressType string, 2 endpoints []discovery.Endpoint, 3 ports
   []discovery.EndpointPort
+discovery.ForNode = 1 name string
 discovery.ForZone = 1 name string
+flowcontrol.ExemptPriorityLevelConfiguration = 1 nominalConcurrencyShares ^int?, 2 lendablePercent ^int?
+flowcontrol.FlowDistinguisherMethod = 1 type string
+flowcontrol.FlowSchema = 1 metadata meta.ObjectMeta?, 2 spec flowcontrol.FlowSchemaSpec?, 3 status
+  flowcontrol.FlowSchemaStatus?
+flowcontrol.FlowSchemaCondition = 1 type string?, 2 status string?, 3 lastTransitionTime time?, 4 reason string?, 5
+  message string?
+flowcontrol.FlowSchemaSpec = 1 priorityLevelConfiguration flowcontrol.PriorityLevelConfigurationReference, 2
+  matchingPrecedence int, 3 distinguisherMethod ^flowcontrol.FlowDistinguisherMethod?, 4 rules
+  []flowcontrol.PolicyRulesWithSubjects?
+flowcontrol.FlowSchemaStatus = 1 conditions []flowcontrol.FlowSchemaCondition?
+flowcontrol.GroupSubject = 1 name string
+flowcontrol.LimitResponse = 1 type string, 2 queuing ^flowcontrol.QueuingConfiguration?
+flowcontrol.LimitedPriorityLevelConfiguration = 1 nominalConcurrencyShares ^int, 2 limitResponse
+  flowcontrol.LimitResponse?, 3 lendablePercent ^int?, 4 borrowingLimitPercent ^int?
+flowcontrol.NonResourcePolicyRule = 1 verbs []string, 6 nonResourceURLs []string
+flowcontrol.PolicyRulesWithSubjects = 1 subjects []flowcontrol.Subject, 2 resourceRules
+  []flowcontrol.ResourcePolicyRule?, 3 nonResourceRules []flowcontrol.NonResourcePolicyRule?
+flowcontrol.PriorityLevelConfiguration = 1 metadata meta.ObjectMeta?, 2 spec
+  flowcontrol.PriorityLevelConfigurationSpec?, 3 status flowcontrol.PriorityLevelConfigurationStatus?
+flowcontrol.PriorityLevelConfigurationCondition = 1 type string?, 2 status string?, 3 lastTransitionTime time?, 4
+  reason string?, 5 message string?
+flowcontrol.PriorityLevelConfigurationReference = 1 name string
+flowcontrol.PriorityLevelConfigurationSpec = 1 type string, 2 limited ^flowcontrol.LimitedPriorityLevelConfiguration?,
+  3 exempt ^flowcontrol.ExemptPriorityLevelConfiguration?
+flowcontrol.PriorityLevelConfigurationStatus = 1 conditions []flowcontrol.PriorityLevelConfigurationCondition?
+flowcontrol.QueuingConfiguration = 1 queues int, 2 handSize int, 3 queueLengthLimit int
+flowcontrol.ResourcePolicyRule = 1 verbs []string, 2 apiGroups []string, 3 resources []string, 4 clusterScope bool?, 5
+  namespaces []string
+flowcontrol.ServiceAccountSubject = 1 namespace string, 2 name string
+flowcontrol.Subject = 1 kind string, 2 user ^flowcontrol.UserSubject?, 3 group ^flowcontrol.GroupSubject?, 4
+  serviceAccount ^flowcontrol.ServiceAccountSubject?
+flowcontrol.UserSubject = 1 name string
 meta.Condition = 1 type string, 2 status string, 3 observedGeneration int?, 4 lastTransitionTime time, 5 reason
   string, 6 message string
 meta.LabelSelector = 1 matchLabels {}string?, 2 matchExpressions []meta.LabelSelectorRequirement?
@@ -496,13 +615,15 @@ meta.LabelSelectorRequirement = 1 key string, 2 operator string, 3 values []stri
 meta.ManagedFieldsEntry = 1 manager string?, 2 operation string?, 3 apiVersion string?, 4 time ^time?, 6 fieldsType
   string?, 7 fieldsV1 ^json?, 8 subresource string?
 meta.ObjectMeta = 1 name string?, 2 generateName string?, 3 namespace string?, 4 selfLink string?, 5 uid string?, 6
-  resourceVersion string?, 7 generation int?, 8 creationTimestamp time?, 9 deletionTimestamp ^time?, 10
+  resourceVersion string?, 7 generation int?, 8 creationTimestamp time?0, 9 deletionTimestamp ^time?, 10
   deletionGracePeriodSeconds ^int?, 11 labels {}string?, 12 annotations {}string?, 13 ownerReferences
   []meta.OwnerReference?, 14 finalizers []string?, 17 managedFields []meta.ManagedFieldsEntry?
 meta.OwnerReference = 5 apiVersion string, 1 kind string, 3 name string, 4 uid string, 6 controller ^bool?, 7
   blockOwnerDeletion ^bool?
 networking.HTTPIngressPath = 1 path string?, 3 pathType ^string, 2 backend networking.IngressBackend
 networking.HTTPIngressRuleValue = 1 paths []networking.HTTPIngressPath
+networking.IPAddress = 1 metadata meta.ObjectMeta?, 2 spec networking.IPAddressSpec?
+networking.IPAddressSpec = 1 parentRef ^networking.ParentReference?
 networking.IPBlock = 1 cidr string, 2 except []string?
 networking.Ingress = 1 metadata meta.ObjectMeta?, 2 spec networking.IngressSpec?, 3 status networking.IngressStatus?
 networking.IngressBackend = 4 service ^networking.IngressServiceBackend?, 3 resource ^TypedLocalObjectReference?
@@ -528,7 +649,16 @@ networking.NetworkPolicyPeer = 1 podSelector ^meta.LabelSelector?, 2 namespaceSe
 networking.NetworkPolicyPort = 1 protocol ^string?, 2 port ^intorstring?, 3 endPort ^int?
 networking.NetworkPolicySpec = 1 podSelector meta.LabelSelector, 2 ingress []networking.NetworkPolicyIngressRule?, 3
   egress []networking.NetworkPolicyEgressRule?, 4 policyTypes []string?
+networking.ParentReference = 1 group string?, 2 resource string?, 3 namespace string?, 4 name string?
 networking.ServiceBackendPort = 1 name string?, 2 number int?
+networking.ServiceCIDR = 1 metadata meta.ObjectMeta?, 2 spec networking.ServiceCIDRSpec?, 3 status
+  networking.ServiceCIDRStatus?
+networking.ServiceCIDRSpec = 1 cidrs []string?
+networking.ServiceCIDRStatus = 1 conditions []meta.Condition?
+node.Overhead = 1 podFixed {}quantity?
+node.RuntimeClass = 1 metadata meta.ObjectMeta?, 2 handler string, 3 overhead ^node.Overhead?, 4 scheduling
+  ^node.Scheduling?
+node.Scheduling = 1 nodeSelector {}string?, 2 tolerations []Toleration?
 policy.PodDisruptionBudget = 1 metadata meta.ObjectMeta?, 2 spec policy.PodDisruptionBudgetSpec?, 3 status
   policy.PodDisruptionBudgetStatus?
 policy.PodDisruptionBudgetSpec = 1 minAvailable ^intorstring?, 2 selector ^meta.LabelSelector?, 3 maxUnavailable
@@ -544,16 +674,78 @@ rbac.Role = 1 metadata meta.ObjectMeta?, 2 rules []rbac.PolicyRule
 rbac.RoleBinding = 1 metadata meta.ObjectMeta?, 2 subjects []rbac.Subject?, 3 roleRef rbac.RoleRef
 rbac.RoleRef = 1 apiGroup string, 2 kind string, 3 name string
 rbac.Subject = 1 kind string, 2 apiGroup string?, 3 name string, 4 namespace string?
+resource.AllocatedDeviceStatus = 1 driver string, 2 pool string, 3 device string, 7 shareID ^string?, 4 conditions
+  []meta.Condition, 5 data ^json?, 6 networkData ^resource.NetworkDeviceData?
+resource.AllocationResult = 1 devices resource.DeviceAllocationResult?, 3 nodeSelector ^NodeSelector?, 5
+  allocationTimestamp ^time?
+resource.CELDeviceSelector = 1 expression string
+resource.CapacityRequestPolicy = 1 default ^quantity, 3 validValues []quantity?, 4 validRange
+  ^resource.CapacityRequestPolicyRange?
+resource.CapacityRequestPolicyRange = 1 min ^quantity?, 2 max ^quantity?, 3 step ^quantity?
+resource.CapacityRequirements = 1 requests {}quantity?
+resource.Counter = 1 value quantity
+resource.CounterSet = 1 name string, 2 counters {}resource.Counter?
+resource.Device = 1 name string, 2 attributes {}resource.DeviceAttribute?, 3 capacity {}resource.DeviceCapacity?, 4
+  consumesCounters []resource.DeviceCounterConsumption?, 5 nodeName ^string?, 6 nodeSelector ^NodeSelector?, 7
+  allNodes ^bool?, 8 taints []resource.DeviceTaint?, 9 bindsToNode ^bool?, 10 bindingConditions []string?, 11
+  bindingFailureConditions []string?, 12 allowMultipleAllocations ^bool?
+resource.DeviceAllocationConfiguration = 1 source string, 2 requests []string?, 3 - resource.DeviceConfiguration<
+resource.DeviceAllocationResult = 1 results []resource.DeviceRequestAllocationResult?, 2 config
+  []resource.DeviceAllocationConfiguration?
+resource.DeviceAttribute = 2 int ^int?, 3 bool ^bool?, 4 string ^string?, 5 version ^string?
+resource.DeviceCapacity = 1 value quantity, 2 requestPolicy ^resource.CapacityRequestPolicy?
+resource.DeviceClaim = 1 requests []resource.DeviceRequest, 2 constraints []resource.DeviceConstraint?, 3 config
+  []resource.DeviceClaimConfiguration?
+resource.DeviceClaimConfiguration = 1 requests []string?, 2 - resource.DeviceConfiguration<
+resource.DeviceClass = 1 metadata meta.ObjectMeta?, 2 spec resource.DeviceClassSpec
+resource.DeviceClassConfiguration = 1 - resource.DeviceConfiguration<
+resource.DeviceClassSpec = 1 selectors []resource.DeviceSelector?, 2 config []resource.DeviceClassConfiguration?, 4
+  extendedResourceName ^string?
+resource.DeviceConfiguration = 1 opaque ^resource.OpaqueDeviceConfiguration?
+resource.DeviceConstraint = 1 requests []string?, 2 matchAttribute ^string?, 3 distinctAttribute ^string?
+resource.DeviceCounterConsumption = 1 counterSet string, 2 counters {}resource.Counter?
+resource.DeviceRequest = 1 name string, 2 exactly ^resource.ExactDeviceRequest?, 3 firstAvailable
+  []resource.DeviceSubRequest?
+resource.DeviceRequestAllocationResult = 1 request string, 2 driver string, 3 pool string, 4 device string, 5
+  adminAccess ^bool?, 6 tolerations []resource.DeviceToleration?, 7 bindingConditions []string?, 8
+  bindingFailureConditions []string?, 9 shareID ^string?, 10 consumedCapacity {}quantity?
+resource.DeviceSelector = 1 cel ^resource.CELDeviceSelector?
+resource.DeviceSubRequest = 1 name string, 2 deviceClassName string, 3 selectors []resource.DeviceSelector?, 4
+  allocationMode string?, 5 count int?, 6 tolerations []resource.DeviceToleration?, 7 capacity
+  ^resource.CapacityRequirements?
+resource.DeviceTaint = 1 key string, 2 value string?, 3 effect string, 4 timeAdded ^time?
+resource.DeviceToleration = 1 key string?, 2 operator string?, 3 value string?, 4 effect string?, 5 tolerationSeconds
+  ^int?
+resource.ExactDeviceRequest = 1 deviceClassName string, 2 selectors []resource.DeviceSelector?, 3 allocationMode
+  string?, 4 count int?, 5 adminAccess ^bool?, 6 tolerations []resource.DeviceToleration?, 7 capacity
+  ^resource.CapacityRequirements?
+resource.NetworkDeviceData = 1 interfaceName string?, 2 ips []string?, 3 hardwareAddress string?
+resource.OpaqueDeviceConfiguration = 1 driver string, 2 parameters json
+resource.ResourceClaim = 1 metadata meta.ObjectMeta?, 2 spec resource.ResourceClaimSpec, 3 status
+  resource.ResourceClaimStatus?
+resource.ResourceClaimConsumerReference = 1 apiGroup string?, 3 resource string, 4 name string, 5 uid string
+resource.ResourceClaimSpec = 1 devices resource.DeviceClaim
+resource.ResourceClaimStatus = 1 allocation ^resource.AllocationResult?, 2 reservedFor
+  []resource.ResourceClaimConsumerReference?, 4 devices []resource.AllocatedDeviceStatus?
+resource.ResourceClaimTemplate = 1 metadata meta.ObjectMeta?, 2 spec resource.ResourceClaimTemplateSpec
+resource.ResourceClaimTemplateSpec = 1 metadata meta.ObjectMeta?, 2 spec resource.ResourceClaimSpec
+resource.ResourcePool = 1 name string, 2 generation int, 3 resourceSliceCount int
+resource.ResourceSlice = 1 metadata meta.ObjectMeta?, 2 spec resource.ResourceSliceSpec
+resource.ResourceSliceSpec = 1 driver string, 2 pool resource.ResourcePool, 3 nodeName ^string?, 4 nodeSelector
+  ^NodeSelector?, 5 allNodes ^bool?, 6 devices []resource.Device, 7 perDeviceNodeSelection ^bool?, 8 sharedCounters
+  []resource.CounterSet?
 scheduling.PriorityClass = 1 metadata meta.ObjectMeta?, 2 value int, 3 globalDefault bool?, 4 description string?, 5
   preemptionPolicy ^string?
 storage.CSIDriver = 1 metadata meta.ObjectMeta?, 2 spec storage.CSIDriverSpec
 storage.CSIDriverSpec = 1 attachRequired ^bool?, 2 podInfoOnMount ^bool?, 3 volumeLifecycleModes []string?, 4
   storageCapacity ^bool?, 5 fsGroupPolicy ^string?, 6 tokenRequests []storage.TokenRequest?, 7 requiresRepublish
-  ^bool?, 8 seLinuxMount ^bool?
+  ^bool?, 8 seLinuxMount ^bool?, 9 nodeAllocatableUpdatePeriodSeconds ^int?
 storage.CSINode = 1 metadata meta.ObjectMeta?, 2 spec storage.CSINodeSpec
 storage.CSINodeDriver = 1 name string, 2 nodeID string, 3 topologyKeys []string, 4 allocatable
   ^storage.VolumeNodeResources?
 storage.CSINodeSpec = 1 drivers []storage.CSINodeDriver
+storage.CSIStorageCapacity = 1 metadata meta.ObjectMeta?, 2 nodeTopology ^meta.LabelSelector?, 3 storageClassName
+  string, 4 capacity ^quantity?, 5 maximumVolumeSize ^quantity?
 storage.StorageClass = 1 metadata meta.ObjectMeta?, 2 provisioner string, 3 parameters {}string?, 4 reclaimPolicy
   ^string?, 5 mountOptions []string?, 6 allowVolumeExpansion ^bool?, 7 volumeBindingMode ^string?, 8 allowedTopologies
   []TopologySelectorTerm?
@@ -564,6 +756,7 @@ storage.VolumeAttachmentSource = 1 persistentVolumeName ^string?, 2 inlineVolume
 storage.VolumeAttachmentSpec = 1 attacher string, 2 source storage.VolumeAttachmentSource, 3 nodeName string
 storage.VolumeAttachmentStatus = 1 attached bool, 2 attachmentMetadata {}string?, 3 attachError ^storage.VolumeError?,
   4 detachError ^storage.VolumeError?
-storage.VolumeError = 1 time time?, 2 message string?
+storage.VolumeAttributesClass = 1 metadata meta.ObjectMeta?, 2 driverName string, 3 parameters {}string?
+storage.VolumeError = 1 time time?, 2 message string?, 3 errorCode ^int?
 storage.VolumeNodeResources = 1 count ^int?
 """

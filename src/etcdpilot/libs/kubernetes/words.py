@@ -4,12 +4,15 @@ by number or name."""
 from __future__ import annotations
 
 import json
+import re
 from datetime import UTC, datetime, timedelta
 
+from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED, from_cbor
 from etcdpilot.libs.kubernetes.wire import Malformed, fields, signed
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 UNITS = (("h", 3600 * 10**9), ("m", 60 * 10**9))
+QUANTITY = re.compile(rb"[+-]?\d*\.?\d*([KMGTPE]i|[numkMGTPE]|[eE][+-]?\d+)?")
 
 
 def time(raw: bytes) -> object:
@@ -73,8 +76,16 @@ def quantity(raw: bytes) -> str:
     """`100m`, `1Gi`: also a string in protobuf."""
     for field in fields(raw):
         if field.number == 1 and isinstance(field.value, bytes):
-            return field.value.decode("utf-8", errors="replace")
+            if not QUANTITY.fullmatch(field.value):
+                raise Malformed("a quantity that is not a number")
+            return field.value.decode()
     return "0"
+
+
+def strings(raw: bytes) -> list[str]:
+    """A list as the value of a map, which protobuf has to wrap in a message."""
+    items = (field.value for field in fields(raw) if isinstance(field.value, bytes))
+    return [each.decode("utf-8", errors="replace") for each in items]
 
 
 def int_or_string(raw: bytes) -> object:
@@ -92,11 +103,13 @@ def int_or_string(raw: bytes) -> object:
 
 
 def raw_json(raw: bytes) -> object:
-    """JSON inside a message, such as the fields that a manager owns."""
+    """JSON or CBOR inside a message, such as the fields that a manager owns."""
     for field in fields(raw):
-        if field.number == 1 and isinstance(field.value, bytes):
+        if field.number == 1 and isinstance(field.value, bytes) and field.value:
+            if field.value.startswith(SELF_DESCRIBED):
+                return from_cbor(field.value)
             try:
-                return json.loads(field.value)
+                return json.loads(field.value.decode("utf-8", errors="replace"))
             except (ValueError, RecursionError):
                 raise Malformed("what should be JSON is not") from None
     return None
