@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cryptography.hazmat.primitives.serialization import Encoding
 
 from etcdpilot import diagnosing
 from etcdpilot.diagnosing.gaps import gaps
@@ -26,7 +25,6 @@ from etcdpilot.model.plans.plans import PlannedStep, Refusal
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.status import Backups, MissingSchedule
-from etcdpilot.model.spec.certificates import AuthoritySpec
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Marker
@@ -37,8 +35,6 @@ from etcdpilot.observing import consumers
 from etcdpilot.observing.causes import cause_in
 from etcdpilot.observing.evidence import assigned
 from etcdpilot.observing.metrics import ahead_by, read_arguments, read_metrics
-from etcdpilot.observing.served_certificates import of_authorities
-from etcdpilot.pki.authority import make_authority
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.workflows.diagnose import (
     ask_members,
@@ -782,15 +778,6 @@ def test_the_clock_difference_is_read_from_an_http_response() -> None:
 
 
 ACCESS = "--endpoints m1,m2 --user root"
-
-
-def test_a_ca_that_expires_soon_is_reported() -> None:
-    begin = datetime(2026, 1, 1, tzinfo=UTC)
-    authority = make_authority(AuthoritySpec("ca", "etcd-ca", lifetime=timedelta(days=100)), begin)
-    ca = authority.certificate.public_bytes(Encoding.PEM)
-    found = [*of_authorities(ca, begin + timedelta(days=50))]
-    assert [(each.rule, each.severity) for each in found] == [("TLS-002", Severity.ERROR)]
-    assert found[0].what.startswith("The CA certificate etcd-ca expires in")
 
 
 def test_a_pipe_in_place_of_a_settings_file_does_not_block_the_diagnosis(

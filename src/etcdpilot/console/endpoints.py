@@ -220,7 +220,12 @@ def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
             f"Using the etcd of this machine ({found[0].where}): {access.endpoints[0]}{with_pair}"
         )
         return ExternalCluster(access.endpoints, access.cacert, access.cert, access.key)
-    if len(found) == 1:
+    if len(found) == 1 and os.geteuid() == 0:
+        missing.advice += (
+            f"\nThere is an etcd on this machine ({found[0].where}), but no client certificate for it was found.\n"
+            "To use it, pass --endpoints, --cacert, --cert and --key."
+        )
+    elif len(found) == 1:
         missing.advice += (
             f"\nThere is an etcd on this machine ({found[0].where}). To use it, run this as root, or pass --endpoints,\n"
             "--cacert, --cert and --key."

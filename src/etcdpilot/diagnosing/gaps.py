@@ -26,6 +26,7 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     for host in evidence.hosts:
         if isinstance(host.observed, Unknown):
             yield f"the host of {host.name}: {host.observed.why}"
+    yield from evidence.unseen_certificates
     if not evidence.hosts:
         yield "the hosts: this cluster is reached only through its endpoints"
     if len(answering) > 1:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 
 from etcdpilot.diagnosing import (
     access,
+    certificates,
     consumers,
     data,
     desired,
@@ -59,7 +60,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     elif evidence.desired and not evidence.desired.exists:
         found = found_by(desired.BEFORE_THE_FIRST_START, evidence)
     else:
-        found = [*evidence.findings, *found_by(RULES, evidence)]
+        found = certificates.among(evidence.findings, found_by(RULES, evidence))
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
     return tuple(

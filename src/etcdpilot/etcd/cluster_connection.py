@@ -29,6 +29,8 @@ class TlsCredentials:
     ca: bytes
     certificate: bytes
     key: bytes = field(repr=False)
+    ca_file: str = ""  # for messages, if the user has named the files
+    certificate_file: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import binascii
 import re
 from collections.abc import Iterator
+from datetime import UTC, datetime
 
 from etcdpilot.libs.values import dataclass
 
@@ -22,6 +23,7 @@ DER_CERTIFICATE = re.compile(rb"\x30\x82..\x30\x82", re.DOTALL)
 WIDTH = 64
 
 INTEGER, BITS, OCTETS, OID, SEQUENCE = 0x02, 0x03, 0x04, 0x06, 0x30
+UTC_TIME = 0x17  # with two digits for the year
 # DER has no label. Its first fields tell what it is. The first match counts.
 DER_LABELS = (
     ((SEQUENCE, SEQUENCE, BITS), CERTIFICATE),
@@ -73,6 +75,34 @@ def certificates(data: bytes) -> bytes:
 def private_key(data: bytes) -> bytes:
     """The first key of a file, which is the one that Go uses. PemError without one."""
     return key_block(data).pem
+
+
+def periods(data: bytes) -> list[tuple[datetime, datetime]]:
+    """From when and until when each certificate of a file is valid. PemError without one."""
+    try:
+        return [period(block.der) for block in certificate_blocks(data)]
+    except PemError:
+        raise
+    except (ValueError, IndexError):
+        raise PemError("It contains a block that is not an X.509 certificate.") from None
+
+
+def period(certificate: bytes) -> tuple[datetime, datetime]:
+    """It follows the algorithm and the issuer (RFC 5280, 4.1)."""
+    signed = sequences(sequences(certificate)[0])[0]
+    begin, end = (time_of(tag, text) for tag, _, text in der_fields(sequences(signed)[2]))
+    return begin, end
+
+
+def sequences(data: bytes) -> list[bytes]:
+    return [content for tag, _, content in der_fields(data) if tag == SEQUENCE]
+
+
+def time_of(tag: int, text: bytes) -> datetime:
+    if tag == UTC_TIME:
+        text = (b"20" if text < b"50" else b"19") + text
+    month, day, hour, minute, second = (int(text[at : at + 2]) for at in range(4, 14, 2))
+    return datetime(int(text[:4]), month, day, hour, minute, second, tzinfo=UTC)
 
 
 def certificate_blocks(data: bytes) -> list[Block]:

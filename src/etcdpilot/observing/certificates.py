@@ -4,35 +4,54 @@ show."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Awaitable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 
+from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.reports.certificate_rows import (
+    LIFETIME,
+    CertificateReport,
+    CertificateRow,
+    is_blocking,
+)
 from etcdpilot.model.reports.handshakes import Handshake
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import AuthorityKept, IssuedClient, RecordedState
 from etcdpilot.model.state.rotation import RotationPhase
+from etcdpilot.model.state.used_certificates import UsedCertificate
+from etcdpilot.observing.certificates_here import THIS_MACHINE, of_consumers_here
+from etcdpilot.observing.consumer_certificates import (
+    found_consumer_rows,
+    of_consumers_beside,
+    of_listed_consumer,
+)
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.host_certificates import (
     CertificateInput,
     chain_of,
     host_rows,
-    look_at_hosts,
 )
-from etcdpilot.pki.remedies import issue_again
-from etcdpilot.rendering.certificate_files import client_authority
+from etcdpilot.observing.member_hosts import Hosts, look_at_hosts
+from etcdpilot.observing.members import ask, membership
+from etcdpilot.observing.used_certificates import Seen, used_rows, with_remedy
+from etcdpilot.pki.remedies import APPLY, RENEW, RESCUE, issue_again
+from etcdpilot.rendering.certificate_files import certificate_files, client_authority
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA
 
 CONTROLLER = "controller"
+BESIDE = "also trusted during the rotation"
 
 
 async def look_at_certificates(
@@ -42,21 +61,103 @@ async def look_at_certificates(
     connection: ClusterConnection,
     recorded: RecordedState,
     now: datetime,
+    looking: Awaitable[Hosts] | None = None,
 ) -> CertificateReport:
-    looked, shown = await asyncio.gather(
-        look_at_hosts(wanted, hosts),
-        look_at_listeners(wanted, connection, anchors(state, recorded)),
+    """`looking`: a look at the hosts that is under way."""
+    trusted = anchors(state, recorded)
+    files = {member.name: certificate_files(wanted, member) for member in wanted.members}
+    consumers = wanted.consumers if wanted.encrypted and recorded.formed else ()
+    looked, shown, of_consumers = await asyncio.gather(
+        looking or look_at_hosts(wanted, files, hosts),
+        look_at_listeners(wanted, connection, trusted),
+        asyncio.gather(*map(of_listed_consumer, consumers)),
     )
     inputs = CertificateInput(wanted, state, recorded, now, shown)
-    rows = [*controller_rows(inputs)]
-    for member in wanted.members:
-        files = looked[member.name]
-        if isinstance(files, Known):
-            rows += host_rows(member, {file.path: file for file in files.value}, inputs)
-    unseen = tuple(
-        (name, files.why) for name, files in looked.items() if isinstance(files, Unknown)
-    )
-    return CertificateReport(wanted.name, now, with_ages(rows), recorded.rotation, unseen)
+    seen: list[Seen] = [*controller_rows(inputs)]
+    for name, host in looked:
+        if isinstance(host, Known):
+            seen += host_rows(wanted.member(name), host.value, inputs)
+        else:
+            seen.append((name, host.why))
+    for consumer, file in zip(consumers, of_consumers, strict=True):
+        seen += listed_consumer_rows(consumer, file, inputs)
+    if wanted.encrypted:
+        seen += await unlisted_consumer_rows(looked, hosts, trusted, inputs)
+    report = CertificateReport.of(wanted.name, now, seen)
+    rows = await with_working_remedies(report.rows, looked, connection, inputs)
+    return replace(report, rows=with_ages(rows), rotation=recorded.rotation)
+
+
+def listed_consumer_rows(
+    consumer: ConsumerSpec, file: UsedCertificate | Unknown, inputs: CertificateInput
+) -> list[Seen]:
+    if isinstance(file, Unknown):
+        return [(consumer.title, file.why)]
+    rows = list(used_rows(consumer.title, (file,), inputs.now))
+    if not inputs.wanted.issues_certificates:
+        return rows
+    return [with_remedy(row, issue_again(inputs.issuer, command=APPLY)) for row in rows]
+
+
+async def unlisted_consumer_rows(
+    looked: Hosts, hosts: ClusterHosts, trusted: bytes, inputs: CertificateInput
+) -> list[Seen]:
+    """Of programs that are found on the hosts of members, or on this machine."""
+    wanted = inputs.wanted
+
+    def listed_on(*places: str) -> list[str]:
+        return [each.file for each in wanted.consumers if each.host in places]
+
+    async def beside(member: MemberSpec, host: HostObservation) -> list[UsedCertificate]:
+        listed = listed_on(member.host, *member.addresses)
+        driver = driver_of(wanted, member.name, hosts)
+        return await of_consumers_beside(member.name, host, driver, listed)
+
+    reached = {name: host.value for name, host in looked if isinstance(host, Known)}
+    found = await asyncio.gather(*(beside(wanted.member(name), reached[name]) for name in reached))
+    places = dict(zip(reached, found, strict=True))
+    places[THIS_MACHINE] = list(of_consumers_here(listed_on("")))
+    rows = [
+        row
+        for place, files in places.items()
+        for row in found_consumer_rows(place, files, trusted, inputs.now)
+    ]
+    if not wanted.issues_certificates:
+        return rows
+    remedy = "List its program under `consumers` in the cluster file, and renew it: " + APPLY
+    return [with_remedy(row, remedy) for row in rows]
+
+
+async def with_working_remedies(
+    rows: Sequence[CertificateRow],
+    looked: Hosts,
+    connection: ClusterConnection,
+    inputs: CertificateInput,
+) -> list[CertificateRow]:
+    """`pki renew` needs a quorum, and that all members use the files of etcdpilot."""
+    wanted, instead = inputs.wanted, {}
+    if any(isinstance(each, Known) and each.value.original != Absent() for _, each in looked):
+        instead = {RENEW: APPLY}
+    vital = [row for row in rows if row.has_expired(inputs.now) and is_vital(row)]
+    if vital and wanted.issues_certificates:
+        is_of_authority = any(row.facts and row.facts.is_ca for row in vital)
+        if is_of_authority:
+            instead = dict.fromkeys((RENEW, APPLY, RESCUE), Command("pki rescue --new-ca"))
+        elif not membership(wanted.roster, await ask(connection), inputs.recorded).quorum.holds:
+            instead = dict.fromkeys((RENEW, APPLY), RESCUE)
+
+    def working(finding: Finding) -> Finding:
+        if not instead or finding.rule != LIFETIME:
+            return finding
+        remedy = Remedy(finding.remedy).replacing(lambda each: instead.get(each, each))
+        return replace(finding, remedy=remedy)
+
+    return [replace(row, findings=tuple(map(working, row.findings))) for row in rows]
+
+
+def is_vital(row: CertificateRow) -> bool:
+    """Not the old CA of a rotation, and not the certificate of a client."""
+    return row.used_by != BESIDE and any(map(is_blocking, row.findings))
 
 
 def with_ages(rows: list[CertificateRow]) -> tuple[CertificateRow, ...]:
@@ -83,7 +184,7 @@ def controller_rows(inputs: CertificateInput) -> Iterator[CertificateRow]:
     for kept in inputs.recorded.authorities:
         yield replace(authority_row(kept, "signs certificates", inputs), age=signing)
     for kept in inputs.recorded.beside:
-        row = authority_row(kept, "also trusted during the rotation", inputs)
+        row = authority_row(kept, BESIDE, inputs)
         yield replace(row, age=other)
     if inputs.recorded.operator is not None:
         yield operator_row(inputs.recorded.operator, inputs)

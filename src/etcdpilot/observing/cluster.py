@@ -46,7 +46,12 @@ async def look(
 ) -> Known[HostObservation] | Unknown:
     member = wanted.machine(name)
     try:
-        return Known(await driver_of(wanted, name, hosts).observe(files))
+        host = await driver_of(wanted, name, hosts).observe(files)
+        if wanted.adopted is None:
+            return Known(host)
+        from etcdpilot.observing.original_certificates import with_original_certificates
+
+        return Known(await with_original_certificates(wanted, name, host, hosts))
     except HostFailed as error:
         return Unknown(" ".join(part for part in (error.what, error.why) if part), error.advice)
     except ValueError as error:  # one bad host must not keep the others from being operated

@@ -17,6 +17,7 @@ ETCD_POD = "/etc/kubernetes/manifests/etcd.yaml"
 PATRONI = ("/etc/patroni.yml", "/etc/patroni/patroni.yml", "/etc/patroni/config.yml")
 FILES = (API_SERVER, ETCD_POD, *PATRONI)
 SERVERS = re.compile(r"--etcd-servers=([^\s\"']+)")
+CERTIFICATE = re.compile(r"^[^#\n]*--etcd-certfile=(/[^\s\"']+)", re.MULTILINE)
 
 
 def files_here() -> Iterator[tuple[str, str]]:
@@ -40,13 +41,15 @@ def is_here(host: str) -> bool:
 
 def consumers_in(where: str, files: dict[str, str]) -> tuple[Consumer, ...]:
     """`where` is the machine that has these files."""
+    manifest = files.get(API_SERVER, "")
+    certificate = "".join(CERTIFICATE.findall(manifest)[-1:])
     found = [
-        Consumer("kube-apiserver", where, API_SERVER, tuple(servers[1].split(",")))
-        for servers in SERVERS.finditer(files.get(API_SERVER, ""))
+        Consumer("kube-apiserver", where, API_SERVER, tuple(servers[1].split(",")), certificate)
+        for servers in SERVERS.finditer(manifest)
     ]
     for path in PATRONI:
         if path in files and (hosts := patroni_hosts(files[path])):
-            found.append(Consumer("Patroni", where, path, hosts))
+            found.append(Consumer("Patroni", where, path, hosts, patroni_certificate(files[path])))
     return tuple(found)
 
 
@@ -57,6 +60,11 @@ def patroni_hosts(text: str) -> tuple[str, ...]:
     each = hosts.split(",") if isinstance(hosts, str) else elements(hosts)
     scheme = "https" if section.get("protocol") == "https" else "http"
     return tuple(f"{scheme}://{host.strip()}" for host in each if isinstance(host, str))
+
+
+def patroni_certificate(text: str) -> str:
+    path = next(iter(mappings(document_of(text), "etcd3", "etcd")), {}).get("cert")
+    return path if isinstance(path, str) and path.startswith("/") and path.isprintable() else ""
 
 
 def probes_in(where: str, files: dict[str, str]) -> tuple[LivenessProbe, ...]:

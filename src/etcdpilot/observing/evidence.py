@@ -20,7 +20,6 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry, MemberStatus
 from etcdpilot.model.etcd.comparison import Digest, Effort
-from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
@@ -43,11 +42,9 @@ from etcdpilot.observing.members import (
     unanswered,
 )
 from etcdpilot.observing.metrics import HttpAnswer, get, read_arguments, read_metrics
-from etcdpilot.observing.served_certificates import served_certificate_findings
 from etcdpilot.rendering.running import flag_options
 
 Value = TypeVar("Value")
-Certificates = tuple[Finding, ...]
 # How members are reached, by the URLs that messages show: some are behind a tunnel.
 Ways = dict[str, Endpoint]
 ACCEPT_SECONDS = 0.5
@@ -62,22 +59,19 @@ HANGING = (
 async def look_at_members(
     connection: ClusterConnection,
     roster: Roster | None = None,
-    certificates: Certificates | None = None,
     *,
     effort: Effort = Effort.BRIEF,
 ) -> ClusterEvidence:
     """Every endpoint of the connection, and every other member that the cluster lists.
 
-    Without a roster, members are called as they call themselves, and the certificates that they
-    show are judged: there are no files to be read. `certificates`: what an earlier look found about
-    them; members write a line into their logs each time. `effort`: for comparing their data.
+    Without a roster, members are called as they call themselves. `effort`: for comparing data.
     """
     await connection.listening()  # tells how far they are
     within = time_to_answer(connection, ANSWER_SECONDS)
-    found = await look_within(connection, roster, certificates, within, effort=effort)
+    found = await look_within(connection, roster, within, effort=effort)
     if isinstance(found.entries, Unknown) and any(map(hangs, found.members)):
         # The ports accept connections, but no member answers. This machine may be overloaded.
-        return await look_within(connection, roster, certificates, LONGEST_SECONDS, effort=effort)
+        return await look_within(connection, roster, LONGEST_SECONDS, effort=effort)
     return found
 
 
@@ -89,7 +83,6 @@ def hangs(member: MemberEvidence) -> bool:
 async def look_within(
     connection: ClusterConnection,
     roster: Roster | None,
-    certificates: Certificates | None,
     within: float,
     *,
     effort: Effort,
@@ -137,12 +130,7 @@ async def look_within(
         )
     )
     now = datetime.now(UTC)
-    own = connection.credentials
-    judged = members if roster is None and certificates is None else ()
-    hashes, served = await asyncio.gather(
-        hashes_of(client, members, ways, effort, alarms),
-        served_certificate_findings(judged, own, now),
-    )
+    hashes = await hashes_of(client, members, ways, effort, alarms)
     return ClusterEvidence(
         name=roster.cluster if roster else cluster_id_of(members),
         now=now,
@@ -151,7 +139,6 @@ async def look_within(
         ),
         entries=entries,
         alarms=alarms,
-        findings=served if certificates is None else certificates,
         returned=tuple(answer.member(name) for name, answer in returned.items()),
     )
 

@@ -1,102 +1,101 @@
-"""The certificates of a cluster that somebody else runs: what its listeners show, and the client
-certificate that is used from here."""
+"""The certificates of a cluster that somebody else runs: what its ports show, and its files on this
+machine. No member has to answer."""
 
 from __future__ import annotations
 
-import asyncio
-import ssl
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
+from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.authorities import system_authorities
-from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
-from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.cluster_connection import TlsCredentials
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
-from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
-from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
-from etcdpilot.pki.checks import CertificateContext, check_certificate
-from etcdpilot.pki.reading import chain, read_certificate
-from etcdpilot.pki.remedies import IssuedBy
+from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.observing.certificates_here import (
+    THIS_MACHINE,
+    CertificatesHere,
+    certificates_here,
+)
+from etcdpilot.observing.served_certificates import (
+    CHAIN_SECONDS,
+    SILENT,
+    Chain,
+    MemberPort,
+    chains_at,
+    port_at,
+    served_row,
+)
+from etcdpilot.pki import kubeadm
+
+if TYPE_CHECKING:
+    from etcdpilot.observing.used_certificates import Seen
+
+LAST_PORT = 65535
+# Members check these themselves, but say only that they refuse a certificate.
+OF_CLIENTS = ("TLS-001", "TLS-016")
 
 
 async def look_at_external_certificates(
-    wanted: ClusterSpec, connection: ClusterConnection, now: datetime
-) -> CertificateReport:
-    """What each listener shows. Peer ports that are closed to this machine are left out."""
-    trusted = (connection.credentials.ca if connection.credentials else b"") or (
-        system_authorities() or b""
-    )
-    rows, unseen = list(own_row(connection.credentials, now)), []
-    for found in await asyncio.gather(
-        *(look_at_member(member, connection, trusted, now) for member in wanted.members)
-    ):
-        for each in found:
-            if isinstance(each, CertificateRow):
-                rows.append(each)
-            else:
-                unseen.append(each)
-    return CertificateReport(wanted.name, now, tuple(rows), unseen=tuple(unseen))
-
-
-def own_row(own: TlsCredentials | None, now: datetime) -> Iterator[CertificateRow]:
-    if own is not None and own.certificate:
-        facts = read_certificate(own.certificate)
-        where = "this machine, the client certificate"
-        use = CertificateContext(where, IssuedBy.OTHER, Purpose.CLIENT)
-        row = CertificateRow("this machine", "client certificate", "client", "etcdpilot", facts)
-        yield replace(row, findings=check_certificate(facts, use, now))
-
-
-async def look_at_member(
-    member: MemberSpec, connection: ClusterConnection, trusted: bytes, now: datetime
-) -> list[CertificateRow | tuple[str, str]]:
-    """A row for each listener, or the member and why nothing was seen."""
-    found: list[CertificateRow | tuple[str, str]] = []
-    endpoint = connection.endpoints.get(member.name)
-    if endpoint is not None and endpoint.secure:
-        name = endpoint.name or endpoint.host
-        url = f"https://{endpoint.address}"
-        answer = await shake_hands(HandshakeTarget(url, trusted, server_name=name), now=now)
-        if answer.chain:
-            leaf = read_certificate(answer.chain[0])
-            way_up = chain(as_text(answer.chain), trusted)
-            use = CertificateContext(
-                f"{member.name} {url}",
-                IssuedBy.OTHER,
-                Purpose.SERVER,
-                addresses=(name,),
-                chain=way_up,
-            )
-            found.append(listener_row(member, url, leaf, use, now))
-        else:
-            found.append((member.name, f"{answer.outcome.value} ({url})"))
-    for url in member.advertise_peer_urls[:1]:
-        if url.startswith("https:"):
-            answer = await shake_hands(HandshakeTarget(url, trusted), now=now)
-            if answer.chain:
-                peer = Endpoint.parse(url)
-                use = CertificateContext(
-                    f"{member.name} {url}", IssuedBy.OTHER, Purpose.PEER, addresses=(peer.host,)
-                )
-                leaf = read_certificate(answer.chain[0])
-                found.append(listener_row(member, url, leaf, use, now))
-    return found
-
-
-def listener_row(
-    member: MemberSpec,
-    url: str,
-    leaf: CertificateFacts,
-    use: CertificateContext,
+    name: str,
+    ports: Sequence[MemberPort],
+    own: TlsCredentials | None,
     now: datetime,
-) -> CertificateRow:
-    assert use.purpose is not None
-    row = CertificateRow(member.name, url, use.purpose.value, "the listener", leaf, shown=True)
-    trusted = None if use.chain is None else bool(use.chain)
-    return replace(row, trusted=trusted, findings=check_certificate(leaf, use, now))
+    within: float = CHAIN_SECONDS,
+) -> CertificateReport:
+    """Files first: they say best what to renew."""
+    if not ports:
+        return CertificateReport(name, now, ())
+    chains = await chains_at(ports, own, within)
+    here = certificates_here([port.endpoint for port in ports], own)
+    if not any(port.purpose is Purpose.PEER for port in ports):
+        more = await chains_at(tuple(likely_peer_ports(chains, here)), own, within)
+        chains |= {port: chain for port, chain in more.items() if isinstance(chain, Known)}
+    trusted = own.ca if own else b""
+    served = [served_row(port, chain, trusted, now) for port, chain in chains.items()]
+    return CertificateReport.of(name, now, (*rows_here(here, served, trusted, now), *served))
 
 
-def as_text(certificates: tuple[bytes, ...]) -> bytes:
-    return "".join(map(ssl.DER_cert_to_PEM_cert, certificates)).encode()
+def likely_peer_ports(
+    chains: Mapping[MemberPort, Chain], here: CertificatesHere
+) -> Iterator[MemberPort]:
+    """For members whose list is not known. Until a member has had a leader, its client port accepts
+    connections and stays silent. Its peer port answers, and is the next one as a rule."""
+    known = [port for name, url in here.peers for port in port_at(name, Purpose.PEER, (url,))]
+    yield from known
+    for port, chain in chains.items():
+        endpoint = port.endpoint
+        if chain is SILENT and not endpoint.behind and endpoint.port < LAST_PORT:
+            beside = replace(endpoint, port=endpoint.port + 1)
+            if all(each.endpoint != beside for each in known):
+                yield MemberPort(port.member, Purpose.PEER, beside, is_guessed=True)
+
+
+def rows_here(
+    here: CertificatesHere, served: Sequence[Seen], trusted: bytes, now: datetime
+) -> list[Seen]:
+    from etcdpilot.observing.used_certificates import used_rows, with_remedy
+
+    shown = [each.facts for each in served if isinstance(each, CertificateRow) and each.facts]
+    files = {(file.path, file.purpose): file for file in reversed(here.files)}
+    once = [file for file in here.files if files[file.path, file.purpose] is file]
+    rows = list(used_rows(THIS_MACHINE, once, now, rules=OF_CLIENTS, shown=shown))
+    if here.of_consumers:
+        from etcdpilot.observing.consumer_certificates import found_consumer_rows
+
+        rows += found_consumer_rows(THIS_MACHINE, here.of_consumers, trusted, now)
+    if not here.kubeadm_directory:
+        return rows
+    due = {each.path for each in rows if isinstance(each, CertificateRow) and each.findings}
+    names = {f"{here.kubeadm_directory}/{name}": name for name in kubeadm.NAMES}
+    remedy = kubeadm.renewal(
+        "Run this as root, then check the other control plane nodes. No restart is needed:",
+        here.kubeadm_directory,
+        [name for path, name in names.items() if path in due],
+    )
+    return [
+        with_remedy(each, remedy)
+        if isinstance(each, CertificateRow) and each.path in names
+        else each
+        for each in rows
+    ]

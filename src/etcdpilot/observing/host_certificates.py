@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from etcdpilot.drivers.choosing import driver_of
-from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.addresses import host_part
-from etcdpilot.model.advice import Command
-from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.certificate_rows import CertificateRow
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateRow
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import (
@@ -26,9 +23,13 @@ from etcdpilot.model.spec.files import (
     LeafKey,
     ProvidedFile,
 )
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.given_certificates import digests_of, read
-from etcdpilot.pki.remedies import IssuedBy
+from etcdpilot.observing.used_certificates import Seen, used_rows, with_remedy
+from etcdpilot.pki import kubeadm
+from etcdpilot.pki.remedies import APPLY, RESCUE, IssuedBy, issue_again
 from etcdpilot.rendering.certificate_files import (
     certificate_files,
     client_authority,
@@ -36,7 +37,7 @@ from etcdpilot.rendering.certificate_files import (
 )
 from etcdpilot.state.directory import StateFolder
 
-NOT_SHOWN = "TLS-011"
+NOT_SHOWN, SAME_SUBJECT = "TLS-011", "TLS-014"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,28 +56,6 @@ class CertificateInput:
         return "".join(each.certificate for each in self.recorded.trusted(name)).encode()
 
 
-async def look_at_hosts(
-    wanted: ClusterSpec, hosts: ClusterHosts
-) -> dict[str, Known[tuple[FileObservation, ...]] | Unknown]:
-    found = await asyncio.gather(
-        *(look_at_host(wanted, member, hosts) for member in wanted.members)
-    )
-    return {member.name: observed for member, observed in zip(wanted.members, found, strict=True)}
-
-
-async def look_at_host(
-    wanted: ClusterSpec, member: MemberSpec, hosts: ClusterHosts
-) -> Known[tuple[FileObservation, ...]] | Unknown:
-    files = certificate_files(wanted, member)
-    texts = tuple(dict.fromkeys(file.path for file in files if not is_key(file)))
-    try:
-        driver = driver_of(wanted, member.name, hosts)
-        answer = await driver.inspect(texts, [file.path for file in files])
-    except HostFailed as error:
-        return Unknown(" ".join(part for part in (error.what, error.why) if part))
-    return Known(answer.files)
-
-
 def is_key(file: FileSpec) -> bool:
     return isinstance(file.content, LeafKey) or (
         isinstance(file.content, ProvidedFile | InstalledFile) and file.content.is_key
@@ -84,10 +63,62 @@ def is_key(file: FileSpec) -> bool:
 
 
 def host_rows(
+    member: MemberSpec, host: HostObservation, inputs: CertificateInput
+) -> Iterator[Seen]:
+    """An adopted member gets the files of etcdpilot together with its marker."""
+    wanted = inputs.wanted
+    if isinstance(host.original, Known):
+        yield from original_rows(member, host.original.value, inputs)
+    elif isinstance(host.original, Unknown):
+        yield member.name, host.original.why
+    gets_them_later = wanted.adopted is not None and isinstance(host.marker, Absent)
+    if not (gets_them_later and wanted.tls.issuer.installs_files):
+        yield from file_rows(member, {file.path: file for file in host.files}, inputs)
+
+
+def original_rows(
+    member: MemberSpec, files: tuple[UsedCertificate, ...], inputs: CertificateInput
+) -> Iterator[Seen]:
+    """etcdpilot never writes these files: other programs may use them, too."""
+    issuer = IssuedBy.OTHER if member.is_static_pod else inputs.issuer
+    rules = (LIFETIME, SAME_SUBJECT)
+    for row in used_rows(member.name, files, inputs.now, issuer=issuer, rules=rules):
+        if isinstance(row, CertificateRow) and row.facts:
+            shown = inputs.shown.get((member.name, row.purpose))
+            is_shown = True if shown == row.facts.fingerprint else None
+            row = replace(row, shown=is_shown, findings=tuple(map(for_etcdpilot, row.findings)))
+        yield with_remedy(row, replacing_originals(member, files, inputs))
+
+
+def for_etcdpilot(finding: Finding) -> Finding:
+    """Its own checks of members reject a certificate that looks self-signed."""
+    is_rejected = finding.rule == SAME_SUBJECT and finding.severity is Severity.WARNING
+    return replace(finding, severity=Severity.ERROR) if is_rejected else finding
+
+
+def replacing_originals(
+    member: MemberSpec, files: tuple[UsedCertificate, ...], inputs: CertificateInput
+) -> Advice:
+    """A member that restarts alone could not connect to peers whose certificates have expired."""
+    if member.is_static_pod:
+        servers = (file.path for file in files if file.purpose is Purpose.SERVER)
+        if directory := kubeadm.directory_of(next(servers, "")):
+            introduction = f"Run this as root on {member.host}. No restart is needed:"
+            return kubeadm.renewal(introduction, directory)
+        return issue_again(IssuedBy.OTHER)
+    if not inputs.wanted.tls.issuer.issues_here:
+        return "Install the certificates of the cluster file: " + APPLY
+    if any(file.purpose and file.has_expired(inputs.now) for file in files):
+        return "Restart the members with new certificates: " + RESCUE
+    return (
+        "The member still uses the certificates with which it was adopted. A rolling restart replaces them: "
+        + Command("restart")
+    )
+
+
+def file_rows(
     member: MemberSpec, observed: dict[str, FileObservation], inputs: CertificateInput
 ) -> Iterator[CertificateRow]:
-    if inputs.wanted.adopted is not None and not observed:
-        return  # it still has its original certificates, in other files
     for file in certificate_files(inputs.wanted, member):
         there = observed.get(file.path)
         match file.content:

@@ -7,23 +7,20 @@ address at which it waits for a password.
 
 from __future__ import annotations
 
+import os
 import re
-import shlex
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-import yaml
-
 from etcdpilot.etcd.endpoints import DEFAULT_PORT, Endpoint
-from etcdpilot.libs.yaml_text import read_document
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.certificates import CLIENT_AUTH
+from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
 from etcdpilot.model.spec.cluster import ClientAccess
-from etcdpilot.rendering.running import configured_options, environment_options, flag_options
 
 MANIFEST = "etc/kubernetes/manifests/etcd.yaml"
 UNITS = ("etc/systemd/system", "usr/lib/systemd/system", "lib/systemd/system")
@@ -88,64 +85,70 @@ def accepts_connections(endpoint: Endpoint) -> bool:
     return True
 
 
-def options(
-    arguments: tuple[str, ...], environment: Mapping[str, str], root: Path
-) -> dict[str, str]:
-    """etcd reads nothing else if it has a configuration file."""
-    found = environment_options(environment) | flag_options(arguments)
-    if file := found.get("config-file"):
-        with suppress(FileNotFoundError):
-            return configured_options((root / file.lstrip("/")).read_text())
-    return found
-
-
 def manifests(root: Path) -> Iterator[OwnEtcd]:
-    with suppress(OSError, yaml.YAMLError, KeyError, IndexError, TypeError):
-        pod = read_document((root / MANIFEST).read_text())
-        words = tuple(map(str, pod["spec"]["containers"][0]["command"]))
-        yield OwnEtcd(f"/{MANIFEST}", flag_options(words[1:]), {}, root)
+    with suppress(OSError, ValueError):
+        text = (root / MANIFEST).read_text()
+        from etcdpilot.observing.etcd_units import manifest_options
+
+        yield OwnEtcd(f"/{MANIFEST}", manifest_options(text), {}, root)
 
 
 def units(root: Path) -> Iterator[OwnEtcd]:
     """Every unit that starts etcd, whatever it is called. The first directory counts."""
-    folders = [root / folder for folder in UNITS]
-    paths = {path.name: path for each in reversed(folders) for path in each.glob("*.service")}
-    for name, path in sorted(paths.items()):
-        additions = (part for each in folders for part in sorted(each.glob(f"{name}.d/*.conf")))
+    listed = {folder: names_in(folder) for folder in (f"{root}/{each}" for each in UNITS)}
+    folders = {name: folder for folder, names in reversed(listed.items()) for name in names}
+    for name in sorted(each for each in folders if each.endswith(".service")):
+        parts = [f"{folders[name]}/{name}"]
+        for folder, names in listed.items():
+            if f"{name}.d" in names:
+                parts += sorted(map(str, Path(folder, f"{name}.d").glob("*.conf")))
         with suppress(OSError, ValueError):
-            unit = "\n".join(part.read_text() for part in (path, *additions))
-            unit = unit.replace("\\\n", " ")
-            command = next(reversed(values(unit, "ExecStart")), "")
-            ends_by_itself = values(unit, "Type")[-1:] == ["oneshot"]  # such as a backup
-            if STARTS_ETCD.search(command) and not ends_by_itself:
-                yield of_unit(name, unit, command, root)
+            unit = "\n".join(map(text_of, parts))
+            if "/etcd" in unit:
+                yield from of_unit(name, unit, root)
 
 
-def of_unit(name: str, unit: str, command: str, root: Path) -> OwnEtcd:
+def names_in(folder: str) -> frozenset[str]:
     try:
-        environment = dict(unit_environment(unit, root))
-        words = tuple(shlex.split(expanded(command, environment)))
-        return OwnEtcd(name, options(words[1:], environment, root), environment, root)
+        return frozenset(each.name for each in os.scandir(folder))
+    except OSError:
+        return frozenset()
+
+
+def text_of(path: str) -> str:
+    with open(path, "rb", buffering=0) as file:  # noqa: PTH123 - quicker, for hundreds of units
+        return file.read().decode()
+
+
+def of_unit(name: str, unit: str, root: Path) -> Iterator[OwnEtcd]:
+    from etcdpilot.observing.etcd_units import start_command, unit_environment, unit_options, values
+
+    def read(path: str) -> str:
+        return (root / path.lstrip("/")).read_text()
+
+    ends_by_itself = values(unit, "Type")[-1:] == ["oneshot"]  # such as a backup
+    if ends_by_itself or not STARTS_ETCD.search(start_command(unit)):
+        return
+    try:
+        yield OwnEtcd(name, unit_options(unit, read), dict(unit_environment(unit, read)), root)
     except PermissionError:
-        return OwnEtcd(name, {}, {}, root, is_hidden=True)
+        yield OwnEtcd(name, {}, {}, root, is_hidden=True)
 
 
-def unit_environment(unit: str, root: Path) -> Iterator[tuple[str, str]]:
-    for line in values(unit, "Environment"):
-        yield from (tuple(word.split("=", 1)) for word in shlex.split(line) if "=" in word)  # type: ignore[misc]
-    for name in values(unit, "EnvironmentFile"):
-        with suppress(FileNotFoundError):
-            text = (root / name.lstrip("-").lstrip("/")).read_text()
-            for found in re.finditer(r"^\s*(\w+)=(.*?)\s*$", text, re.MULTILINE):
-                yield found[1], found[2].strip("\"'")
+def is_reached_at(etcd: OwnEtcd, endpoints: Iterable[Endpoint]) -> bool:
+    """Whether one of the client or peer URLs leads to it, or to a member that it was started
+    with."""
+    names = ("advertise-client-urls", "listen-client-urls", "initial-cluster")
+    urls = re.findall(r"https?://[^,\s]+", ",".join(etcd.options.get(each, "") for each in names))
+    try:
+        places = {place_of(Endpoint.parse(url)) for url in (*urls, *endpoints_of(etcd))}
+    except SpecError:
+        return False
+    return not etcd.is_hidden and any(place_of(each) in places for each in endpoints)
 
 
-def values(unit: str, name: str) -> list[str]:
-    return re.findall(rf"^\s*{name}=(.*)$", unit, re.MULTILINE)
-
-
-def expanded(text: str, environment: Mapping[str, str]) -> str:
-    return re.sub(r"\$\{?(\w+)\}?", lambda found: environment.get(found[1], ""), text)
+def place_of(endpoint: Endpoint) -> tuple[str, int]:
+    return "" if is_own_machine(endpoint.host) else endpoint.host, endpoint.port
 
 
 def endpoints_of(etcd: OwnEtcd) -> tuple[str, ...]:
@@ -160,7 +163,8 @@ def endpoints_of(etcd: OwnEtcd) -> tuple[str, ...]:
 
 
 def client_pair(etcd: OwnEtcd, authority: str) -> tuple[str, str]:
-    """The first certificate that is for clients, with its key; the member's own may be, too."""
+    """The first certificate that is for clients, with its key; the member's own may be, too. If
+    all have expired, commands still get one, and report that."""
     pair = etcd.variables.get("ETCDCTL_CERT", ""), etcd.variables.get("ETCDCTL_KEY", "")
     folder = Path(authority).parent
     beside = ((str(folder / one), str(folder / other)) for one, other in CLIENT_PAIRS)
@@ -169,23 +173,24 @@ def client_pair(etcd: OwnEtcd, authority: str) -> tuple[str, str]:
         for key in sorted(folder.glob("admin*-key.pem"))
     )
     own = etcd.path("cert-file"), etcd.path("key-file")
-    for certificate, key in (pair, *beside, *admins, own):
-        if certificate and key and is_for_clients(certificate) and can_read(key):
-            return certificate, key
-    return "", ""
+    usable = [
+        (facts, certificate, key)
+        for certificate, key in (pair, *beside, *admins, own)
+        if certificate and key and (facts := for_clients(certificate)) and can_read(key)
+    ]
+    valid = [each for each in usable if datetime.now(UTC) < each[0].not_after]
+    return next((each[1:] for each in valid or usable), ("", ""))
 
 
-def is_for_clients(certificate: str) -> bool:
+def for_clients(certificate: str) -> CertificateFacts | None:
     from etcdpilot.pki.reading import read_certificate
 
     try:
         facts = read_certificate(Path(certificate).read_bytes())
     except (OSError, SpecError):
-        return False
+        return None
     usages = set(facts.extended_usages)
-    return (not usages or bool(usages & {CLIENT_AUTH, "any"})) and (
-        datetime.now(UTC) < facts.not_after
-    )
+    return facts if not usages or usages & {CLIENT_AUTH, "any"} else None
 
 
 def can_read(path: str) -> bool:

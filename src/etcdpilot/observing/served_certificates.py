@@ -1,126 +1,141 @@
-"""Checks the certificates that members show."""
+"""Checks the certificates that the ports of members show."""
 
 from __future__ import annotations
 
 import asyncio
 import ssl
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import datetime
 
-from etcdpilot.etcd.cluster_connection import TlsCredentials
+from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
+from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import client_context
-from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateRow, UnseenCertificate
 from etcdpilot.model.reports.evidence import MemberEvidence
-from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.handshake import HandshakeTarget, served_chain
+from etcdpilot.pki import kubeadm
 
 CHAIN_SECONDS = 0.7
 PORTS = {Purpose.SERVER: "client port", Purpose.PEER: "peer port"}
+SILENT = Unknown("does not answer")
+Chain = Known[tuple[bytes, ...]] | Unknown
 
 
-async def served_certificate_findings(
-    members: Sequence[MemberEvidence], own: TlsCredentials | None, now: datetime
-) -> tuple[Finding, ...]:
-    """What is wrong with the certificates of the client ports and the peer ports.
+@dataclass(frozen=True, slots=True)
+class MemberPort:
+    """A port with TLS. `hosts`: what its certificate must cover."""
 
-    Peers log each connection that shows no certificate, so ours is shown: where one authority signs
-    everything, as with kubeadm, it is accepted.
-    """
-    ports = [
-        (member.name, purpose, urls)
-        for member in members
-        for purpose, urls in (
-            (Purpose.SERVER, client_urls(member)),
-            (Purpose.PEER, peer_urls(member)),
-        )
-        if urls
+    member: str
+    purpose: Purpose
+    endpoint: Endpoint
+    hosts: tuple[str, ...] = ()
+    is_guessed: bool = False  # another program may listen there
+
+    @property
+    def title(self) -> str:
+        if self.is_guessed:
+            return f"The certificate of port {self.endpoint.port}, probably its peer port,"
+        return f"The certificate of its {PORTS[self.purpose]}"
+
+
+def port_at(member: str, purpose: Purpose, urls: Sequence[str | Endpoint]) -> Iterator[MemberPort]:
+    """The first of the URLs with TLS, if there is one."""
+    secure = [
+        Endpoint.parse(url) for url in urls if str(url).startswith("https://") and is_valid(url)
     ]
-    if not ports:
-        return ()
+    if secure:
+        hosts = dict.fromkeys(each.name or each.host for each in secure)
+        yield MemberPort(member, purpose, secure[0], tuple(hosts))
+
+
+def is_valid(url: str | Endpoint) -> bool:
     try:
-        context = client_context(own.ca, own.certificate, own.key) if own else None
+        Endpoint.parse(url)
+    except SpecError:
+        return False
+    return True
+
+
+def ports_of(members: Sequence[MemberEvidence]) -> Iterator[MemberPort]:
+    for member in members:
+        entry = member.entry
+        advertised = entry.client_urls if entry else ()
+        yield from port_at(member.name, Purpose.SERVER, (member.url, *advertised))
+        yield from port_at(member.name, Purpose.PEER, entry.peer_urls if entry else ())
+
+
+def ports_of_cluster(wanted: ClusterSpec, connection: ClusterConnection) -> Iterator[MemberPort]:
+    for member in wanted.members:
+        if endpoint := connection.endpoints.get(member.name):
+            yield from port_at(member.name, Purpose.SERVER, (endpoint,))
+        yield from port_at(member.name, Purpose.PEER, member.advertise_peer_urls)
+
+
+async def chains_at(
+    ports: Sequence[MemberPort], own: TlsCredentials | None, within: float = CHAIN_SECONDS
+) -> dict[MemberPort, Chain]:
+    """Peers log each connection that shows no certificate, so ours is shown: where one authority
+    signs everything, as with kubeadm, it is accepted."""
+    try:
+        context = client_context(own.ca, own.certificate, own.key) if own and ports else None
     except (OSError, ValueError):
         context = None
-    chains = await asyncio.gather(*(chain_at(urls[0], context) for _, _, urls in ports))
-    trusted = own.ca if own else b""
-    findings = [*of_authorities(trusted, now)]
-    for (name, purpose, urls), chain in zip(ports, chains, strict=True):
-        findings += judged(name, purpose, urls, chain, trusted, now)
-    return tuple(findings)
+    chains = await asyncio.gather(*(chain_at(port.endpoint, context, within) for port in ports))
+    return dict(zip(ports, chains, strict=True))
 
 
-def of_authorities(trusted: bytes, now: datetime) -> Iterator[Finding]:
-    """Of the CA certificates that this client was given."""
-    from etcdpilot.pki.checks import check_authority
-    from etcdpilot.pki.reading import read_certificates
-    from etcdpilot.pki.remedies import IssuedBy
-
+async def chain_at(endpoint: Endpoint, context: ssl.SSLContext | None, within: float) -> Chain:
+    target = HandshakeTarget(f"https://{endpoint.address}", b"", server_name=endpoint.name)
     try:
-        authorities = read_certificates(trusted) if trusted else ()
-    except SpecError:
-        return
-    for authority in authorities:
-        subject = f"The CA certificate {authority.common_name}".rstrip()
-        for finding in check_authority(authority, "cluster", IssuedBy.OTHER, now):
-            yield replace(finding, what=f"{subject} {finding.what}.")
+        async with asyncio.timeout(within):
+            chain = await served_chain(target, context)
+    except TimeoutError:
+        return SILENT
+    return Known(chain) if chain else Unknown("cannot be reached with TLS")
 
 
-async def chain_at(url: str, context: ssl.SSLContext | None) -> tuple[bytes, ...]:
-    try:
-        async with asyncio.timeout(CHAIN_SECONDS):
-            return await served_chain(HandshakeTarget(url, b""), context)
-    except (TimeoutError, OSError):
-        return ()
-
-
-def client_urls(member: MemberEvidence) -> tuple[str, ...]:
-    advertised = member.entry.client_urls if member.entry else ()
-    return tuple(url for url in dict.fromkeys((member.url, *advertised)) if is_https(url))
-
-
-def peer_urls(member: MemberEvidence) -> tuple[str, ...]:
-    return tuple(url for url in member.entry.peer_urls if is_https(url)) if member.entry else ()
-
-
-def is_https(url: str) -> bool:
-    return url.startswith("https://")
-
-
-def judged(
-    name: str,
-    purpose: Purpose,
-    urls: tuple[str, ...],
-    chain: tuple[bytes, ...],
-    trusted: bytes,
-    now: datetime,
-) -> tuple[Finding, ...]:
-    if not chain:
-        return ()
+def served_row(
+    port: MemberPort, chain: Chain, trusted: bytes, now: datetime
+) -> CertificateRow | UnseenCertificate:
     from etcdpilot.pki.checks import CertificateContext, check_certificate
     from etcdpilot.pki.reading import chain as path_up
     from etcdpilot.pki.reading import read_certificate
     from etcdpilot.pki.remedies import IssuedBy
 
-    text = "".join(map(ssl.DER_cert_to_PEM_cert, chain)).encode()
+    url, name = str(port.endpoint), f"its {PORTS[port.purpose]}"
+    if isinstance(chain, Unknown):
+        return port.member, f"{name} {chain.why} ({url})"
+    text = "".join(map(ssl.DER_cert_to_PEM_cert, chain.value)).encode()
     try:
         leaf = read_certificate(text)
-        way_up = path_up(text, trusted) if trusted and purpose is Purpose.SERVER else None
+        way_up = path_up(text, trusted) if trusted and port.purpose is Purpose.SERVER else None
     except SpecError:
-        return ()
-    hosts = tuple(dict.fromkeys(MemberUrl.parse(url).host for url in urls))
-    use = CertificateContext(name, IssuedBy.OTHER, purpose, addresses=hosts, chain=way_up)
-    return tuple(
-        in_words(finding, f"The certificate of its {PORTS[purpose]}")
+        return port.member, f"{name} shows a damaged certificate ({url})"
+    where = f"{port.member} {url}"
+    use = CertificateContext(where, IssuedBy.OTHER, port.purpose, port.hosts, chain=way_up)
+    findings = tuple(
+        as_served(finding, leaf)
         for finding in check_certificate(leaf, use, now)
+        if finding.rule == LIFETIME or not port.is_guessed
     )
+    row = CertificateRow(port.member, url, port.purpose.value, "the listener", leaf, shown=True)
+    is_trusted = None if way_up is None else bool(way_up)
+    return replace(row, trusted=is_trusted, findings=findings, title=port.title)
 
 
-def in_words(finding: Finding, subject: str) -> Finding:
-    """The same as a sentence with this subject."""
-    severity = finding.severity
-    if finding.rule == "TLS-001" and finding.stops:
-        severity = Severity.CRITICAL  # the next restart of the member costs its vote
-    return replace(finding, severity=severity, what=f"{subject} {finding.what}.")
+def as_served(finding: Finding, leaf: CertificateFacts) -> Finding:
+    if finding.rule != LIFETIME:
+        return finding
+    if finding.stops:  # the next restart of the member costs its vote
+        finding = replace(finding, severity=Severity.CRITICAL)
+    if leaf.issuer != (("CN", kubeadm.AUTHORITY_NAME),):
+        return finding
+    of_kubeadm = kubeadm.renewal("If kubeadm has issued it, run this as root on its node:")
+    return replace(finding, remedy=Remedy(finding.remedy, of_kubeadm))

@@ -8,6 +8,7 @@ from etcdpilot.model.advice import Advice, Command
 
 RENEW = Command("pki renew")
 APPLY = Command("apply")
+RESCUE = Command("pki rescue")
 
 
 class IssuedBy(Enum):

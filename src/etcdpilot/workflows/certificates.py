@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
@@ -24,29 +24,32 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.certificate_rows import CertificateReport
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.recorded_state import IssuedClient
+    from etcdpilot.observing.member_hosts import Hosts
     from etcdpilot.pki.client_options import ClientOptions
     from etcdpilot.workflows.execute import Change, ChangeOutcome, NextStage
     from etcdpilot.workflows.selected import SelectedCluster
 
+PORT_SECONDS = 3.0
 
-async def report(context: ClusterContext) -> CertificateReport:
-    """All certificates: on this machine, on the hosts, and those that the members show."""
-    if not context.wanted.has_hosts:
+
+async def report(
+    context: ClusterContext, hosts: Awaitable[Hosts] | None = None
+) -> CertificateReport:
+    """All certificates: on this machine, on the hosts of members and consumers, and those that the
+    members show. `hosts`: a look at them that is under way."""
+    wanted, connection = context.wanted, context.connection
+    if not wanted.has_hosts:
         from etcdpilot.observing.external_certificates import look_at_external_certificates
+        from etcdpilot.observing.served_certificates import ports_of_cluster
 
-        return await look_at_external_certificates(
-            context.wanted, context.connection, context.clock.now()
-        )
+        ports, own = tuple(ports_of_cluster(wanted, connection)), connection.credentials
+        now = context.clock.now()
+        return await look_at_external_certificates(wanted.name, ports, own, now, PORT_SECONDS)
     from etcdpilot.observing.certificates import look_at_certificates
 
     recorded = remember(context.state, context.identity)
     return await look_at_certificates(
-        context.wanted,
-        context.state,
-        context.hosts,
-        context.connection,
-        recorded,
-        context.clock.now(),
+        wanted, context.state, context.hosts, connection, recorded, context.clock.now(), hosts
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -24,9 +24,12 @@ from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.returned import ReturnedMember
-from etcdpilot.observing.consumers import FILES, consumers_in, files_here, is_here, probes_in
+from etcdpilot.observing.certificates_here import THIS_MACHINE
+from etcdpilot.observing.consumers import consumers_in, files_here, is_here, probes_in
 from etcdpilot.observing.evidence import look_at_members
 from etcdpilot.observing.external import require_permission
+from etcdpilot.observing.external_certificates import look_at_external_certificates
+from etcdpilot.observing.served_certificates import ports_of
 from etcdpilot.rendering.running import flag_options
 from etcdpilot.workflows.external import open_endpoints
 from etcdpilot.workflows.machines import left_machines
@@ -38,15 +41,12 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Roster
-    from etcdpilot.model.spec.files import Files
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.observation import HostObservation, Observation
     from etcdpilot.model.state.recorded_state import RecordedState
+    from etcdpilot.observing.member_hosts import Hosts
     from etcdpilot.workflows.opening import ClusterContext
 
-    Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
-
-THIS_MACHINE = "this machine"
 CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
@@ -63,11 +63,19 @@ async def diagnose_external_cluster(
     """Of a cluster that is known by its endpoints."""
     known = with_recent_certificates(earlier)
     async with open_endpoints(config) as connection:
-        certificates = known.findings if known else None
         effort = effort or effort_after(earlier)
-        evidence = await ask_members(connection, certificates=certificates, effort=effort)
+        evidence = await ask_members(connection, effort=effort)
         if any(is_denied(each.status) for each in evidence.members):
             await require_permission(connection)
+    if known is None:
+        ports, own = tuple(ports_of(evidence.members)), config.credentials
+        report = await look_at_external_certificates(name, ports, own, evidence.now)
+        known = replace(
+            evidence,
+            findings=report.findings,
+            unseen_certificates=report.gaps,
+            certificates_at=evidence.now,
+        )
     here = [
         each
         for each in evidence.members
@@ -77,7 +85,9 @@ async def diagnose_external_cluster(
     evidence = replace(
         evidence,
         name=name or evidence.name,
-        certificates_at=known.certificates_at if known else evidence.now,
+        findings=known.findings,
+        unseen_certificates=known.unseen_certificates,
+        certificates_at=known.certificates_at,
         room=tuple(room_of(here)),
         consumers=consumers_in(THIS_MACHINE, files),
         probes=probes_in(THIS_MACHINE, files) if here else (),
@@ -88,15 +98,14 @@ async def diagnose_external_cluster(
 async def ask_members(
     connection: ClusterConnection,
     roster: Roster | None = None,
-    certificates: tuple[Finding, ...] | None = None,
     *,
     effort: Effort = Effort.BRIEF,
 ) -> ClusterEvidence:
     """Twice if their revisions differ: etcd does not read its revision and its log index at one
     moment."""
-    found = await look_at_members(connection, roster, certificates, effort=effort)
+    found = await look_at_members(connection, roster, effort=effort)
     if any(different_revisions(found)):
-        return await look_at_members(connection, roster, found.findings, effort=effort)
+        return await look_at_members(connection, roster, effort=effort)
     return found
 
 
@@ -120,7 +129,7 @@ def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
 async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.NONE) -> Diagnosis:
     """What the members of a cluster file say, without a look at their hosts: quick, and without
     logins."""
-    evidence = await ask_members(context.connection, context.wanted.roster, (), effort=effort)
+    evidence = await ask_members(context.connection, context.wanted.roster, effort=effort)
     return diagnosis_of(replace(evidence, managed=True))
 
 
@@ -129,6 +138,7 @@ async def diagnose_cluster(
 ) -> Diagnosis:
     """Of the cluster of a cluster file, including its hosts and the state directory."""
     from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.observing.member_hosts import look_at_hosts
     from etcdpilot.observing.recorded_state import remember
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
@@ -141,14 +151,17 @@ async def diagnose_cluster(
     asked = {name: (*each, *schedules.get(name, ())) for name, each in files.items()}
     left = left_machines(context.wanted, context.state)
     leaving = context.wanted.former if recorded.former_ids else ()
-    evidence, certificates, old_hosts, elsewhere, hosts = await asyncio.gather(
+    looking = asyncio.ensure_future(
+        look_at_hosts(context.wanted, asked, context.hosts, HOST_SECONDS)
+    )
+    evidence, (certificates, unseen), old_hosts, elsewhere, hosts = await asyncio.gather(
         ask_members(
             context.connection, context.wanted.roster, effort=effort or effort_after(earlier)
         ),
-        certificate_findings(context, known),
+        certificate_findings(context, known, looking),
         look_at_old_hosts(context, (*leaving, *left)),
         answering_on_left_hosts(context),
-        look_at_hosts(context, asked),
+        looking,
     )
     observed = observation_of(context.wanted.roster, evidence, hosts, recorded)
     inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
@@ -166,31 +179,13 @@ async def diagnose_cluster(
         findings=(*certificates, *still_installed(old_hosts, context.wanted, recorded)),
         returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
         certificates_at=known.certificates_at if known else evidence.now,
+        unseen_certificates=unseen,
     )
     return diagnosis_of(evidence)
 
 
 def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:
     return Diagnosis(evidence, quorum_of(evidence), diagnose(evidence), tuple(gaps(evidence)))
-
-
-async def look_at_hosts(context: ClusterContext, files: Files) -> Hosts:
-    """Hosts that do not answer in time are left out, so that the others need not wait."""
-    from etcdpilot.model.spec.files import FileSpec, Text
-    from etcdpilot.observing.cluster import look
-
-    of_consumers = FILES if context.wanted.abilities.has_separate_machines else ()
-    others = [FileSpec(path, 0o600, "root", Text("")) for path in of_consumers]
-
-    async def of(name: str) -> Known[HostObservation] | Unknown:
-        try:
-            async with asyncio.timeout(HOST_SECONDS):
-                return await look(context.wanted, name, (*files[name], *others), context.hosts)
-        except TimeoutError:
-            return Unknown(f"it did not answer within {HOST_SECONDS:.0f} s")
-
-    names = [member.name for member in context.wanted.members]
-    return tuple(zip(names, await asyncio.gather(*map(of, names)), strict=True))
 
 
 def observation_of(
@@ -353,15 +348,16 @@ def with_recent_certificates(earlier: Diagnosis | None) -> ClusterEvidence | Non
 
 
 async def certificate_findings(
-    context: ClusterContext, known: ClusterEvidence | None
-) -> tuple[Finding, ...]:
-    """Those of `pki status`, as sentences."""
+    context: ClusterContext, known: ClusterEvidence | None, hosts: Awaitable[Hosts]
+) -> tuple[tuple[Finding, ...], tuple[str, ...]]:
+    """Those of `pki status`, and what it could not check. Hosts that did not answer are named
+    elsewhere."""
     if known is not None:
-        return tuple(each for each in known.findings if each.rule != RETURNED)
+        findings = tuple(each for each in known.findings if each.rule != RETURNED)
+        return findings, known.unseen_certificates
     from etcdpilot.workflows import certificates
 
-    return tuple(
-        replace(finding, where=row.place, what=f"{row.path} {finding.what}.")
-        for row in (await certificates.report(context)).rows
-        for finding in row.findings
-    )
+    report = await certificates.report(context, hosts)
+    silent = {name for name, host in await hosts if isinstance(host, Unknown)}
+    unseen = tuple(each for each in report.unseen if each[0] not in silent)
+    return report.findings, replace(report, unseen=unseen).gaps

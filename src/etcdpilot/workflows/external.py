@@ -27,7 +27,11 @@ def config_of(access: ClientAccess, password: str = "") -> ClientConfig:
     credentials = None
     if access.cacert or access.cert:
         credentials = TlsCredentials(
-            read_pem(access.cacert), read_pem(access.cert), read_pem(access.key, is_key=True)
+            read_pem(access.cacert),
+            read_pem(access.cert),
+            read_pem(access.key, is_key=True),
+            access.cacert,
+            access.cert,
         )
     return ClientConfig(access.endpoints, credentials, access.user or None, password)
 
@@ -60,7 +64,9 @@ async def open_endpoints(config: ClientConfig) -> AsyncIterator[ClusterConnectio
     try:
         yield connection
     except Unavailable as error:
-        if instead := option_for(error):
+        from etcdpilot.workflows.expiry import name_expiry
+
+        if not await name_expiry(error, connection) and (instead := option_for(error)):
             error.what, error.advice = f"Could not connect to {error.endpoint}.", Remedy(instead)
         raise
     finally:

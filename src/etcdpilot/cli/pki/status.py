@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 @click.command()
 @shared(FILE, OUTPUT, ENDPOINTS)
 def status(call: Invocation) -> None:
-    """List all certificates on this machine and the hosts: purpose, names, expiry and problems.
+    """List all certificates of members, CAs and consumers: purpose, names, expiry and problems.
 
-    With --endpoints, list the certificates that the members show.
+    With --endpoints, list the certificates that the members show, and their files on this machine.
 
     Exits with 1 if one has a problem or expires within 30 days, or if a rotation is unfinished.
     """
@@ -41,7 +41,16 @@ def status(call: Invocation) -> None:
 async def make_report(
     chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
 ) -> CertificateReport:
+    from etcdpilot.etcd.errors import Unavailable
     from etcdpilot.workflows import certificates
+    from etcdpilot.workflows.expiry import report_without_members
 
-    async with opened(chosen, external) as context:
-        return await certificates.report(context)
+    try:
+        async with opened(chosen, external) as context:
+            return await certificates.report(context)
+    except Unavailable:
+        if isinstance(chosen, ExternalCluster):
+            found = await report_without_members(chosen.config(), chosen.name)
+            if found.is_due:
+                return found
+        raise

@@ -2,12 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from dataclasses import replace
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.spec.certificates import CertificateFacts
-from etcdpilot.model.state.rotation import Rotation
+from etcdpilot.model.sentences import listed
+
+if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+    from etcdpilot.model.spec.certificates import CertificateFacts
+    from etcdpilot.model.state.rotation import Rotation
+
+LIFETIME, AUTHORITY_LIFETIME = "TLS-001", "TLS-002"
+UnseenCertificate = tuple[str, str]  # the place, and why it could not be checked
+
+
+def is_of_expiry(finding: Finding) -> bool:
+    return finding.rule in (LIFETIME, AUTHORITY_LIFETIME)
+
+
+def is_blocking(finding: Finding) -> bool:
+    """Whether the dates of a certificate keep members or etcdpilot from connecting."""
+    return is_of_expiry(finding) and finding.stops
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,10 +43,14 @@ class CertificateRow:
     shown: bool | None = None  # whether the listener shows this one
     findings: tuple[Finding, ...] = ()
     age: str = ""  # of an authority during a rotation: old or new
+    title: str = ""  # for the beginning of a sentence, if that is not its path
 
     @property
     def not_after(self) -> datetime | None:
         return self.facts.not_after if self.facts else self.ends
+
+    def has_expired(self, now: datetime) -> bool:
+        return self.not_after is not None and self.not_after <= now
 
     @property
     def is_due(self) -> bool:
@@ -37,13 +59,42 @@ class CertificateRow:
 
 @dataclass(frozen=True, slots=True)
 class CertificateReport:
-    """`unseen`: hosts that could not be looked at, and why."""
+    """`unseen`: hosts, files and ports that could not be looked at."""
 
     cluster: str
     now: datetime
     rows: tuple[CertificateRow, ...]
     rotation: Rotation | None = None
-    unseen: tuple[tuple[str, str], ...] = ()
+    unseen: tuple[UnseenCertificate, ...] = ()
+
+    @classmethod
+    def of(
+        cls, cluster: str, now: datetime, seen: Iterable[CertificateRow | UnseenCertificate]
+    ) -> CertificateReport:
+        found = tuple(seen)
+        rows = tuple(each for each in found if isinstance(each, CertificateRow))
+        unseen = (each for each in found if not isinstance(each, CertificateRow))
+        return cls(cluster, now, rows, unseen=tuple(dict.fromkeys(unseen)))
+
+    @property
+    def findings(self) -> tuple[Finding, ...]:
+        """As sentences, the worst first. Files of one place that expired together share one."""
+        titles: dict[tuple[Finding, str], list[str]] = {}
+        for row in self.rows:
+            for finding in row.findings:
+                is_shared = is_of_expiry(finding) and row.has_expired(self.now) and not row.title
+                title = row.title or row.path
+                common = replace(finding, where=row.place)
+                titles.setdefault((common, "" if is_shared else title), []).append(title)
+        sentences = (
+            replace(finding, what=f"{listed(tuple(dict.fromkeys(names)))} {finding.what}.")
+            for (finding, _), names in titles.items()
+        )
+        return tuple(sorted(sentences, key=lambda each: (each.severity.rank, not each.stops)))
+
+    @property
+    def gaps(self) -> tuple[str, ...]:
+        return tuple(f"certificates of {place}: {why}" for place, why in self.unseen)
 
     @property
     def is_due(self) -> bool:

@@ -123,6 +123,7 @@ class Consumer:
     where: str  # the machine: a member's name, or `this machine`
     file: str
     endpoints: tuple[str, ...]
+    certificate: str = ""  # the path of its client certificate
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,6 +182,7 @@ class ClusterEvidence:
     probes: tuple[LivenessProbe, ...] = ()
     findings: tuple[Finding, ...] = ()  # of those who judge something else: certificates, plans
     certificates_at: datetime | None = None  # when certificates were last looked at
+    unseen_certificates: tuple[str, ...] = ()  # which ones, and why
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
 
     def host(self, member: str) -> HostEvidence | None:

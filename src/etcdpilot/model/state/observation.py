@@ -19,6 +19,9 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.spec.files import FileObservation
     from etcdpilot.model.spec.users import AuthObservation
     from etcdpilot.model.state.last_run import LastRun
+    from etcdpilot.model.state.used_certificates import UsedCertificate
+
+ABSENT = Absent()
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +148,8 @@ class HostObservation:
     etcds: tuple[InstalledEtcd, ...] = ()  # every other etcd on the host
     failed_backup: str = ""  # the unit that takes backups on the host, if its last run failed
     installed: bool = True  # whether etcdpilot has installed `binary`; not asked for local members
+    # The certificates with which its member was adopted, while it uses them.
+    original: Known[tuple[UsedCertificate, ...]] | Absent | Unknown = ABSENT
 
     @property
     def runs(self) -> bool:

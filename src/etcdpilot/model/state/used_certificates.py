@@ -1,0 +1,57 @@
+"""Files of certificates that etcdpilot has not written, and that a member or a client reads."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+
+from etcdpilot.libs import pem
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.spec.certificates import Purpose
+
+# The URLs whose scheme decides whether etcd uses the file, its option, and its purpose.
+OPTIONS = (
+    ("listen-client-urls", "cert-file", Purpose.SERVER),
+    ("listen-peer-urls", "peer-cert-file", Purpose.PEER),
+    ("listen-peer-urls", "peer-client-cert-file", Purpose.PEER),
+    ("listen-client-urls", "trusted-ca-file", None),
+    ("listen-peer-urls", "peer-trusted-ca-file", None),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class UsedCertificate:
+    """One file. `content`: its certificates in PEM, never a key."""
+
+    path: str
+    purpose: Purpose | None  # None: the CAs that are trusted
+    used_by: str
+    content: Known[bytes] | Unknown
+    is_vital: bool = True  # members or etcdpilot cannot connect without it
+
+    def has_expired(self, now: datetime) -> bool:
+        """Whether the first certificate has."""
+        return isinstance(self.content, Known) and pem.periods(self.content.value)[0][1] <= now
+
+
+def certificates_in(data: bytes) -> Known[bytes] | Unknown:
+    try:
+        content = pem.certificates(data)
+        pem.periods(content)
+    except pem.PemError as error:
+        return Unknown(str(error))
+    return Known(content)
+
+
+def named_files(
+    options: Mapping[str, str], directory: str = "/"
+) -> Iterator[tuple[str, Purpose | None]]:
+    """The files that an etcd with these options uses, if it runs in this directory."""
+    named = (
+        (posixpath.normpath(posixpath.join(directory, options[option])), purpose)
+        for urls, option, purpose in OPTIONS
+        if options.get(option) and "https:" in options.get(urls, "")
+    )
+    yield from dict.fromkeys(named)

@@ -1,0 +1,46 @@
+"""Names expired certificates for commands that do not check certificates otherwise."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
+from etcdpilot.etcd.errors import Unavailable
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.reports.certificate_rows import CertificateReport, is_blocking
+from etcdpilot.model.spec.certificates import Purpose
+
+
+async def report_of_endpoints(connection: ClusterConnection, name: str = "") -> CertificateReport:
+    """Without the member list, and without the hosts."""
+    from etcdpilot.observing.external_certificates import look_at_external_certificates
+    from etcdpilot.observing.served_certificates import port_at
+
+    ports = [
+        port
+        for member, endpoint in connection.endpoints.items()
+        for port in port_at(member, Purpose.SERVER, (endpoint,))
+    ]
+    own, now = connection.credentials, datetime.now(UTC)
+    return await look_at_external_certificates(name, ports, own, now)
+
+
+async def report_without_members(config: ClientConfig, name: str) -> CertificateReport:
+    """For `pki status`, if no member answers."""
+    connection = ClusterConnection(config.urls, config.credentials)
+    try:
+        report = await report_of_endpoints(connection, name or ",".join(config.endpoints))
+    finally:
+        await connection.close()
+    return replace(report, unseen=(*report.unseen, ("the other members", "no member lists them")))
+
+
+async def name_expiry(error: Unavailable, connection: ClusterConnection) -> bool:
+    """Whether the dates of certificates explain the error. It then says so."""
+    findings = [*filter(is_blocking, (await report_of_endpoints(connection)).findings)]
+    if findings:
+        error.what = "No member can be used, because certificates are not valid now."
+        error.why = "\n".join(f"{each.where}: {each.what}" for each in findings)
+        error.advice = Remedy(findings[0].remedy)
+    return bool(findings)
