@@ -22,6 +22,7 @@ from cryptography.hazmat.primitives.kdf import scrypt
 import etcdpilot
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
+from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.survivors import LogEnd
 from etcdpilot.observing import clock, consumers, handshake, listeners
@@ -85,7 +86,7 @@ def of_etcdpilot(stage):
         ),
         local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
         install.hash_in_advance: lambda directory: None,
-        v2_api.is_served: lambda connection: asyncio.sleep(0, False),
+        v2_api.v2_store_of: lambda connection: asyncio.sleep(0, V2Store.OFF),
         waiting.first_answer: forbidden,
         # Only for speed: these depend on nothing but their arguments.
         running.canonical: lru_cache(4096)(running.canonical),

@@ -9,9 +9,11 @@ from datetime import UTC, datetime
 from typing import Any
 
 from etcdpilot.model.etcd.answers import HashOfKeys, Header, MemberEntry, MemberStatus
+from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.client_paths import GatewayAnswer, GatewayState
 from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     DesiredState,
@@ -105,6 +107,8 @@ def member(number: int, **changes: Any) -> MemberEvidence:
         metrics=Known(metrics(number)),
         arguments=Known(("--name", f"m{number}")),
         clock=Known(0.2),
+        gateway=Known(GatewayAnswer(GatewayState.WORKS, "/v3")),
+        v2=Known(V2Store.OFF),
     )
     for name, value in changes.items():
         before = getattr(made, name)

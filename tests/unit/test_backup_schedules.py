@@ -27,6 +27,7 @@ from etcdpilot.console.status import backups_text
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.libs.snapshot.values import Expected, RetentionPolicy
 from etcdpilot.model.errors import Busy, HostFailed, SpecError
+from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec.backups import BackupSpec, LastBackup, OnMembers
 from etcdpilot.model.spec.users import AuthSpec
@@ -181,7 +182,9 @@ async def test_collected_backups_contain_the_state_directory_and_may_be_older_th
     collect_one = AsyncMock(return_value=Saved(MANIFEST, ""))
     monkeypatch.setattr(collecting, "collect_one", collect_one)
     monkeypatch.setattr(take_over, "keep_state_copy", AsyncMock(return_value="no copy"))
-    monkeypatch.setattr("etcdpilot.etcd.v2_api.is_served", AsyncMock(return_value=True))
+    monkeypatch.setattr(
+        "etcdpilot.etcd.v2_api.v2_store_of", AsyncMock(return_value=V2Store.HAS_KEYS)
+    )
     found = [each async for each in collect(context, DirectoryStore(tmp_path / "store"))]
     assert all("v2 keys" in each.warnings[0] for each in found if isinstance(each, Saved))
     assert [each.notes for each in found if isinstance(each, Saved)] == [("no copy",)] * 2

@@ -19,9 +19,17 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, Header
+from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep, Refusal
+from etcdpilot.model.reports.client_paths import (
+    Addresses,
+    ClientAdmission,
+    GatewayAnswer,
+    GatewayState,
+    Obstacle,
+)
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.status import Backups, MissingSchedule
@@ -33,6 +41,7 @@ from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing import consumers
 from etcdpilot.observing.causes import cause_in
+from etcdpilot.observing.consumers import APISIX, consumers_in
 from etcdpilot.observing.evidence import assigned
 from etcdpilot.observing.metrics import ahead_by, read_arguments, read_metrics
 from etcdpilot.rendering.guard import GUARD
@@ -256,7 +265,7 @@ FAULTS: dict[str, Fault] = {
         "cluster",
     ),
     "the v2 API is on": (
-        cluster_evidence(member(2, status={"version": "3.5.35"}, **started_with("--enable-v2"))),
+        cluster_evidence(member(2, status={"version": "3.5.35"}, v2=Known(V2Store.HAS_KEYS))),
         "VER-002",
         "cluster",
     ),
@@ -475,11 +484,49 @@ FAULTS: dict[str, Fault] = {
         "m2",
     ),
     "https without client certificates": (
-        cluster_evidence(
-            member(2, **started_with("--advertise-client-urls=https://10.0.0.12:2379"))
-        ),
+        cluster_evidence(admission=ClientAdmission(False, ("m2",))),
         "AUTH-002",
         "m2",
+    ),
+    "a member has moved": (
+        cluster_evidence(
+            member(
+                2,
+                **started_with(
+                    "--initial-advertise-peer-urls=https://10.0.0.9:2380",
+                    "--listen-peer-urls=https://10.0.0.9:2380",
+                ),
+            )
+        ),
+        "CLU-028",
+        "m2",
+    ),
+    "a member advertises the wrong scheme": (
+        cluster_evidence(
+            member(2, addresses=Addresses((("http://10.0.0.12:2379", Obstacle.OTHER_SCHEME),)))
+        ),
+        "CLU-029",
+        "m2",
+    ),
+    **{
+        f"the gateway is {state.value}": (
+            cluster_evidence(member(2, gateway=Known(GatewayAnswer(state, "/v3", said="refused")))),
+            rule,
+            where,
+        )
+        for state, rule, where in (
+            (GatewayState.OFF, "CONS-003", "m2"),
+            (GatewayState.BROKEN, "CONS-004", "m2"),
+            (GatewayState.REFUSES_COMMON_NAME, "CONS-005", "cluster"),
+        )
+    },
+    "APISIX meets the gateway of an old release": (
+        cluster_evidence(
+            member(2, gateway=Known(GatewayAnswer(GatewayState.WORKS, "/v3beta"))),
+            consumers=consumers_in("m1", {APISIX: f"deployment: {{etcd: {{host: [{KNOWN[0]}]}}}}"}),
+        ),
+        "CONS-006",
+        "m1",
     ),
     "a user who may see nothing": (
         cluster_evidence(
@@ -687,6 +734,7 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     files = set(Path(diagnosing.__path__[0]).glob("*.py"))
     texts = "".join(path.read_text() for path in files if path.name != "machines.py")
     rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {NOT_SHOWN}
+    rules -= {"TLS-003", "TLS-004"}  # found by the checks of certificates, and only looked up here
     found = {each.rule for evidence, _, _ in FAULTS.values() for each in diagnose(evidence)}
     assert rules - found == set()
     assert rules <= set(EXPLANATIONS)

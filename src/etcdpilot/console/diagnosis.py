@@ -16,7 +16,9 @@ from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.model.advice import Remedy, rendered
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.units import plural
 
@@ -32,6 +34,20 @@ def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -
     return {
         "findings": [finding_document(finding, cluster) for finding in diagnosis.findings],
         "unchecked": [rendered(each, cluster or selection()) for each in diagnosis.unchecked],
+        "auth_enabled": diagnosis.evidence.auth_enabled,
+        "client_paths": [paths_document(x) for x in diagnosis.evidence.members if x.answers],
+    }
+
+
+def paths_document(member: MemberEvidence) -> dict[str, Any]:
+    """null: it could not be asked."""
+    gateway = member.gateway.value if isinstance(member.gateway, Known) else None
+    return {
+        "member": member.name,
+        "grpc_url": member.url,
+        "gateway": gateway and {"state": gateway.state.value, "prefix": gateway.prefix or None},
+        "v2": member.v2.value.value if isinstance(member.v2, Known) else None,
+        "failing_urls": [url for url, _ in member.addresses.blocked],
     }
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, statuses_of
+from etcdpilot.diagnosing.hosts import looked_at
 from etcdpilot.diagnosing.membership import is_local
 from etcdpilot.diagnosing.options import is_on, options_of
 from etcdpilot.model.findings import Finding, Severity
@@ -15,8 +16,7 @@ from etcdpilot.model.state.observation import LoginRefused
 
 
 def open_to_every_client(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Over http, etcd does not ask for a certificate. If this client could read without a user,
-    etcd does not ask for a password either."""
+    """Over http, etcd does not ask for a certificate."""
     answering = statuses_of(evidence)
     names = [
         member.name
@@ -31,10 +31,17 @@ def open_to_every_client(evidence: ClusterEvidence) -> Iterator[Finding]:
             Severity.WARNING,
             listed(tuple(names)),
             "The client URLs use http, without encryption and without client certificates.",
-            "Anyone who reaches these ports can read the traffic. Unless etcd's access control is enabled, they can also "
-            "read and change every key.",
+            "Anyone on the network can read the traffic, including passwords and tokens."
+            if evidence.auth_enabled
+            else f"Anyone on the network can read the traffic. {without_auth(evidence)}",
             "Switch to TLS with client certificates, or let only trusted machines reach the ports.",
         )
+
+
+def without_auth(evidence: ClusterEvidence) -> str:
+    known = evidence.auth_enabled is False
+    condition = "Authentication is off, so" if known else "Unless authentication is on,"
+    return f"{condition} anyone who reaches the port can read and change every key."
 
 
 def open_to_peers(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -59,22 +66,24 @@ def open_to_peers(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def without_certificates(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Over https, but without `client-cert-auth`; known only of members that were started with
-    flags. With a `trusted-ca-file`, etcd asks for certificates in any case."""
-    names = [
+    """Over https, and without a password. Flags alone do not show it, because the environment may
+    have further options. With a `trusted-ca-file`, etcd asks for certificates in any case."""
+    by_options = (
         name
         for name, options in options_of(evidence).items()
-        if options.get("advertise-client-urls", "").startswith("https:")
+        if name in looked_at(evidence)
+        and options.get("advertise-client-urls", "").startswith("https:")
         and not is_on(options, "client-cert-auth")
         and not options.get("trusted-ca-file")
-    ]
-    if names:
+    )
+    names = tuple(dict.fromkeys((*evidence.admission.without_certificate, *by_options)))
+    if names and not evidence.auth_enabled:
         yield Finding(
             "AUTH-002",
             Severity.WARNING,
-            listed(tuple(names)),
-            "The members were started without `client-cert-auth` and `trusted-ca-file`: clients need no certificate.",
-            "Unless etcd's access control is enabled, anyone who reaches the port can read and change all keys.",
+            listed(names),
+            "Clients need no certificate: `client-cert-auth` and `trusted-ca-file` are not set.",
+            without_auth(evidence),
             "Set `client-cert-auth` and `trusted-ca-file`, and restart the members one at a time.",
         )
 

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.peer_urls import unconfirmed_peer_urls
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.knowledge import Unknown
@@ -21,6 +22,9 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         yield f"alarms: {evidence.alarms.why}"
     yield from missing("speed of disks and network", answering, "metrics")
     yield from missing("options of etcd", answering, "arguments")
+    yield from missing("the HTTP gateway", answering, "gateway")
+    yield from missing("the v2 API", answering, "v2")
+    yield from unconfirmed_peer_urls(evidence)
     if any(not each.db_size_in_use for each in statuses_of(evidence).values()):
         yield "free space in the databases, and whether members lag: etcd before 3.4 does not report it"
     for host in evidence.hosts:

@@ -7,13 +7,11 @@ from collections.abc import Iterator, Mapping
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, statuses_of
 from etcdpilot.diagnosing.hosts import looked_at
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
-from etcdpilot.model.etcd.v2_api import ENABLE_V2, serves_v2
-from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import quoted
-from etcdpilot.rendering.running import flag_options, running_options
+from etcdpilot.rendering.running import command_line_options, running_options
 
 REMOVE = "Remove the option from the service or manifest of the member, then restart the member."
 DEFAULT_HEARTBEAT, DEFAULT_ELECTION = 100, 1000  # milliseconds
@@ -23,7 +21,7 @@ def options_of(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
     """By member. What a configuration file says is not in it, and what the environment says only
     where the host could be looked at."""
     flags: dict[str, Mapping[str, str]] = {
-        member.name: flag_options(member.arguments.value)
+        member.name: command_line_options(member.arguments.value)
         for member in evidence.members
         if isinstance(member.arguments, Known)
     }
@@ -177,20 +175,6 @@ def different_timers(evidence: ClusterEvidence) -> Iterator[Finding]:
     )
 
 
-def v2_api(evidence: ClusterEvidence) -> Iterator[Finding]:
-    releases = {name: each.version for name, each in statuses_of(evidence).items()}
-    for name, options in options_of(evidence).items():
-        if serves_v2(options, Version.parse(releases[name]) if name in releases else None):
-            yield Finding(
-                "VER-004",
-                Severity.WARNING,
-                name,
-                f"The member serves the v2 API ({'`--enable-v2`' if ENABLE_V2 in options else 'the default up to 3.3'}).",
-                "etcd 3.6 does not have it, and does not start on data that was written through it.",
-                "Move programs that still use it to the v3 API before the upgrade to 3.6.",
-            )
-
-
 RULES = (
     force_new_cluster,
     no_fsync,
@@ -199,5 +183,4 @@ RULES = (
     never_compacted,
     no_pre_vote,
     different_timers,
-    v2_api,
 )

@@ -4,19 +4,20 @@ and with `--enable-v2` in 3.4 and 3.5."""
 from __future__ import annotations
 
 import asyncio
-import http.client
 import json
 from urllib.parse import quote, urlencode
 
-from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure, Rejected, Unavailable
+from etcdpilot.etcd.http_session import HttpResponse, HttpSession
 from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.model.etcd.v2_api import V2Store
 
 SECONDS = 5.0
 ASK_SECONDS = 3.0
-NO_KEY = "/v2/keys/etcdpilot-no-such-key"  # so that the answer is short
-LARGEST = 4 * 1024 * 1024
+FORM = "application/x-www-form-urlencoded"
+BEGINNING = 1024  # bytes of a listing, which show whether it has a key
 
 
 async def put_v2(connection: ClusterConnection, key: str, value: str) -> bool:
@@ -27,84 +28,71 @@ async def put_v2(connection: ClusterConnection, key: str, value: str) -> bool:
     failures = []
     for endpoint in connection.endpoints.values():
         try:
-            return await asyncio.to_thread(_put, endpoint, connection.credentials, key, value)
-        except (OSError, http.client.HTTPException) as error:
+            with session_with(endpoint, connection) as session:
+                async with asyncio.timeout(2 * SECONDS):
+                    return await _put(session, key, value)
+        except (OSError, ValueError) as error:
             failures.append(
                 Failure(str(endpoint), "UNAVAILABLE", str(error) or type(error).__name__)
             )
     raise Unavailable("v2 PUT", "No member accepted the key for the v2 API.", *failures)
 
 
-async def is_served(connection: ClusterConnection) -> bool:
-    """Whether a member answers requests of the v2 API, even if only to deny them. Members that
-    cannot be reached do not count."""
+async def v2_store_of(connection: ClusterConnection) -> V2Store | None:
+    """What the members show of the v2 API. It is served if one of them serves it. None if no member
+    answers over HTTP."""
 
-    def serves(endpoint: Endpoint) -> bool:
+    async def ask(endpoint: Endpoint) -> V2Store | None:
         try:
-            return _serves(
-                _ask(endpoint, connection.credentials, "GET", NO_KEY, None, ASK_SECONDS)[1]
-            )
-        except (OSError, http.client.HTTPException):
-            return False
+            with session_with(endpoint, connection) as session:
+                async with asyncio.timeout(ASK_SECONDS):
+                    return await v2_store_at(session)
+        except (OSError, ValueError):
+            return None
 
-    asking = (asyncio.to_thread(serves, each) for each in connection.endpoints.values())
-    return any(await asyncio.gather(*asking))
+    answers = await asyncio.gather(*map(ask, connection.endpoints.values()))
+    return next((each for each in V2Store if each in answers), None)
 
 
-def _put(endpoint: Endpoint, tls: TlsCredentials | None, key: str, value: str) -> bool:
+async def v2_store_at(session: HttpSession) -> V2Store:
+    """OSError or ValueError if this member does not tell."""
+    answer = await session.request("GET", "/v2/keys/", first=BEGINNING)
+    if not _is_of_v2(answer):
+        if answer.status != 404:
+            raise ValueError(f"/v2/keys answered {answer.status}")
+        return V2Store.OFF
+    if answer.status != 200:
+        return V2Store.NOT_LISTED
+    return V2Store.HAS_KEYS if '"nodes"' in answer.body else V2Store.EMPTY
+
+
+def session_with(endpoint: Endpoint, connection: ClusterConnection) -> HttpSession:
+    own = connection.credentials
+    pems = (own.ca, own.certificate, own.key) if own else (None, None, None)
+    return HttpSession(endpoint, client_context(*pems) if endpoint.secure else None)
+
+
+async def _put(session: HttpSession, key: str, value: str) -> bool:
     path = f"/v2/keys{quote(key if key.startswith('/') else '/' + key)}"
-    body = urlencode({"value": value}).encode()
-    status, answer = _ask(endpoint, tls, "PUT", path, body)
-    if not _serves(answer):
+    answer = await session.request("PUT", path, urlencode({"value": value}), FORM)
+    if not _is_of_v2(answer):
         return False
-    if status not in (200, 201):
+    if answer.status not in (200, 201):
         raise Rejected(
             "v2 PUT",
             f"etcd refused {path}.",
-            Failure(str(endpoint), str(status), answer.decode("utf-8", "replace")),
+            Failure(str(session.endpoint), str(answer.status), answer.body),
         )
-    _, answer = _ask(endpoint, tls, "GET", f"{path}?quorum=true", None)
-    if json.loads(answer).get("node", {}).get("value") != value:
+    answer = await session.request("GET", f"{path}?quorum=true")
+    if json.loads(answer.body).get("node", {}).get("value") != value:
         raise Rejected(
             "v2 GET",
             f"{path} contains another value than was written.",
-            Failure(str(endpoint), "", ""),
+            Failure(str(session.endpoint), "", ""),
         )
     return True
 
 
-def _serves(answer: bytes) -> bool:
-    """Whether this answer comes from the v2 API. Without it, etcd answers `404 page not found`,
-    which is not JSON."""
-    try:
-        return isinstance(json.loads(answer), dict)
-    except ValueError:
-        return False
-
-
-def _ask(
-    endpoint: Endpoint,
-    tls: TlsCredentials | None,
-    method: str,
-    path: str,
-    body: bytes | None,
-    seconds: float = SECONDS,
-) -> tuple[int, bytes]:
-    if endpoint.secure:
-        context = (
-            client_context(tls.ca, tls.certificate, tls.key)
-            if tls
-            else client_context(None, None, None)
-        )
-        connection: http.client.HTTPConnection = http.client.HTTPSConnection(
-            endpoint.host, endpoint.port, timeout=seconds, context=context
-        )
-    else:
-        connection = http.client.HTTPConnection(endpoint.host, endpoint.port, timeout=seconds)
-    try:
-        headers = {"Content-Type": "application/x-www-form-urlencoded"} if body is not None else {}
-        connection.request(method, path, body=body, headers=headers)
-        answer = connection.getresponse()
-        return answer.status, answer.read(LARGEST)
-    finally:
-        connection.close()
+def _is_of_v2(answer: HttpResponse) -> bool:
+    """Without the v2 API, etcd answers `404 page not found`, which is not JSON."""
+    return answer.body.startswith("{")

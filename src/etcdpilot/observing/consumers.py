@@ -1,4 +1,4 @@
-"""Reads from files of a machine how other programs there use etcd: Kubernetes and Patroni."""
+"""Reads from files of a machine how other programs there use etcd: Kubernetes, Patroni, APISIX."""
 
 from __future__ import annotations
 
@@ -10,12 +10,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.model.reports.client_paths import ClientApi
 from etcdpilot.model.reports.evidence import Consumer, LivenessProbe
 
 API_SERVER = "/etc/kubernetes/manifests/kube-apiserver.yaml"
 ETCD_POD = "/etc/kubernetes/manifests/etcd.yaml"
 PATRONI = ("/etc/patroni.yml", "/etc/patroni/patroni.yml", "/etc/patroni/config.yml")
-FILES = (API_SERVER, ETCD_POD, *PATRONI)
+APISIX = "/usr/local/apisix/conf/config.yaml"
+FILES = (API_SERVER, ETCD_POD, *PATRONI, APISIX)
 SERVERS = re.compile(r"--etcd-servers=([^\s\"']+)")
 CERTIFICATE = re.compile(r"^[^#\n]*--etcd-certfile=(/[^\s\"']+)", re.MULTILINE)
 
@@ -49,8 +51,23 @@ def consumers_in(where: str, files: dict[str, str]) -> tuple[Consumer, ...]:
     ]
     for path in PATRONI:
         if path in files and (hosts := patroni_hosts(files[path])):
-            found.append(Consumer("Patroni", where, path, hosts, patroni_certificate(files[path])))
+            certificate, api = patroni_certificate(files[path]), patroni_api(files[path])
+            found.append(Consumer("Patroni", where, path, hosts, certificate, api))
+    if hosts := apisix_hosts(files.get(APISIX, "")):
+        found.append(Consumer("APISIX", where, APISIX, hosts, api=ClientApi.GATEWAY))
     return tuple(found)
+
+
+def apisix_hosts(text: str) -> tuple[str, ...]:
+    """Before APISIX 3, the section `etcd` is not below `deployment`."""
+    document = document_of(text)
+    parents = (*mappings(document, "deployment"), document)
+    hosts = next((each.get("host") for at in parents for each in mappings(at, "etcd")), None)
+    return tuple(each for each in elements(hosts) or [hosts] if isinstance(each, str))
+
+
+def patroni_api(text: str) -> ClientApi:
+    return ClientApi.GATEWAY if mappings(document_of(text), "etcd3") else ClientApi.V2
 
 
 def patroni_hosts(text: str) -> tuple[str, ...]:

@@ -15,16 +15,19 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection, listens_behind
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied
+from etcdpilot.etcd.http_session import HttpResponse, HttpSession
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry, MemberStatus
 from etcdpilot.model.etcd.comparison import Digest, Effort
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.client_paths import HttpApis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.state.returned import OfFormerCluster
+from etcdpilot.observing.client_paths import addresses_of, http_apis, within_time
 from etcdpilot.observing.digests import AnsweringMember, digests_of
 from etcdpilot.observing.external import names_of, way_to
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
@@ -41,8 +44,8 @@ from etcdpilot.observing.members import (
     time_to_answer,
     unanswered,
 )
-from etcdpilot.observing.metrics import HttpAnswer, get, read_arguments, read_metrics
-from etcdpilot.rendering.running import flag_options
+from etcdpilot.observing.metrics import ahead_by, read_arguments, read_metrics
+from etcdpilot.rendering.running import command_line_options
 
 Value = TypeVar("Value")
 # How members are reached, by the URLs that messages show: some are behind a tunnel.
@@ -130,12 +133,18 @@ async def look_within(
         )
     )
     now = datetime.now(UTC)
-    hashes = await hashes_of(client, members, ways, effort, alarms)
+    hashes, addresses = await asyncio.gather(
+        hashes_of(client, members, ways, effort, alarms),
+        asyncio.gather(
+            *(addresses_of(each, ways.get(each.url), context, knock, within) for each in members)
+        ),
+    )
     return ClusterEvidence(
         name=roster.cluster if roster else cluster_id_of(members),
         now=now,
         members=tuple(
-            replace(member, hash=hashed) for member, hashed in zip(members, hashes, strict=True)
+            replace(member, hash=hashed, addresses=tried)
+            for member, hashed, tried in zip(members, hashes, addresses, strict=True)
         ),
         entries=entries,
         alarms=alarms,
@@ -292,7 +301,9 @@ async def quota_in_metrics(connection: ClusterConnection, name: str) -> int:
     variables = await page(endpoint, "/debug/vars", context, LONGEST_SECONDS)
     words = read_page(variables, read_arguments)
     given = (
-        flag_options(words.value).get("quota-backend-bytes", "") if isinstance(words, Known) else ""
+        command_line_options(words.value).get("quota-backend-bytes", "")
+        if isinstance(words, Known)
+        else ""
     )
     return int(given) if given.isdecimal() else 0
 
@@ -330,12 +341,12 @@ async def ask_member(
     name: str, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None, within: float
 ) -> MemberEvidence:
     pinned = client.at(endpoint)
-    (status, denied), read, listed, metrics, variables = await asyncio.gather(
+    (status, denied), read, listed, metrics, (variables, apis) = await asyncio.gather(
         status_or_denial(pinned, within),
         reads(pinned, within),
         asked(lambda: pinned.cluster.list(linearizable=False, timeout=within)),
         page(endpoint, "/metrics", context, within),
-        page(endpoint, "/debug/vars", context, within),
+        variables_and_apis(endpoint, context, within),
     )
     return MemberEvidence(
         name,
@@ -347,7 +358,21 @@ async def ask_member(
         arguments=read_page(variables, read_arguments),
         clock=read_clock(metrics),
         denied=denied,
+        gateway=apis.gateway,
+        v2=apis.v2,
     )
+
+
+async def variables_and_apis(
+    endpoint: Endpoint, context: ssl.SSLContext | None, within: float
+) -> tuple[Known[HttpResponse] | Unknown, HttpApis]:
+    """These are quick, so they share one connection. A silent member is waited for only once."""
+    with HttpSession(endpoint, context) as session:
+        began = time.monotonic()
+        variables = await page_in(session, "/debug/vars", within)
+        if isinstance(variables, Unknown) and time.monotonic() - began >= within:
+            return variables, HttpApis(variables, variables)
+        return variables, await http_apis(session, within)
 
 
 async def status_or_denial(
@@ -380,21 +405,20 @@ async def reads(client: CoreClient, within: float) -> Known[bool] | Unknown:
 
 async def page(
     endpoint: Endpoint, path: str, context: ssl.SSLContext | None, within: float
-) -> Known[HttpAnswer] | Unknown:
-    if endpoint.secure and context is None:
-        return Unknown("the certificates cannot be used")
-    try:
-        async with asyncio.timeout(within):
-            found = await get(endpoint, path, context)
-    except TimeoutError:
-        return Unknown(f"{path} did not answer within {within:.1f} s")
-    except (OSError, ValueError) as error:
-        return Unknown(str(error) or f"{path} did not answer")
-    return Known(found) if found.status == 200 else Unknown(f"{path} answered {found.status}")
+) -> Known[HttpResponse] | Unknown:
+    with HttpSession(endpoint, context) as session:
+        return await page_in(session, path, within)
+
+
+async def page_in(session: HttpSession, path: str, within: float) -> Known[HttpResponse] | Unknown:
+    found = await within_time(session.request("GET", path), path, within)
+    if isinstance(found, Known) and found.value.status != 200:
+        return Unknown(f"{path} answered {found.value.status}")
+    return found
 
 
 def read_page(
-    found: Known[HttpAnswer] | Unknown, read: Callable[[str], Value]
+    found: Known[HttpResponse] | Unknown, read: Callable[[str], Value]
 ) -> Known[Value] | Unknown:
     if isinstance(found, Unknown):
         return found
@@ -404,10 +428,13 @@ def read_page(
         return Unknown(str(error))
 
 
-def read_clock(found: Known[HttpAnswer] | Unknown) -> Known[float] | Unknown:
+def read_clock(found: Known[HttpResponse] | Unknown) -> Known[float] | Unknown:
     if isinstance(found, Unknown):
         return found
-    ahead = found.value.ahead
+    try:
+        ahead = ahead_by(found.value.date, found.value.seen)
+    except ValueError:
+        ahead = None
     return Unknown("it does not tell the time") if ahead is None else Known(ahead)
 
 

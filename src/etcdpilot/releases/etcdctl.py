@@ -14,7 +14,7 @@ from pathlib import Path
 from etcdpilot.files.permissions import is_trusted
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.etcd.v2_api import serves_v2
+from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.releases.local_binaries import cached, in_wheel, programs_on_path
 from etcdpilot.state.directory import StateFolder
@@ -72,7 +72,7 @@ def flag_of(variable: str) -> str:
     return variable.removeprefix("ETCDCTL_").lower().replace("_", "-")
 
 
-def require_v2(wanted: ClusterSpec) -> None:
+def require_v2(wanted: ClusterSpec, store: V2Store | None) -> None:
     """Raise Refused if the cluster does not serve the v2 API. etcdctl itself would only print
     `unexpected status code 404`."""
     if wanted.version is not None and wanted.version.line >= (3, 6):
@@ -81,7 +81,7 @@ def require_v2(wanted: ClusterSpec) -> None:
             why="It was removed in 3.6, and from etcdctl too.",
             remedy="Unset ETCDCTL_API, and use a command of the v3 API, such as `endpoint health`.",
         )
-    if not all(serves_v2(dict(member.options), wanted.version) for member in wanted.members):
+    if store is V2Store.OFF:
         raise Refused(
             "The v2 API of this cluster is off.",
             why="It is off by default since etcd 3.4; etcdctl would answer `unexpected status code 404`.",

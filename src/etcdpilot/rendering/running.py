@@ -84,6 +84,12 @@ def flag_options(arguments: tuple[str, ...]) -> dict[str, str]:
     return found
 
 
+def command_line_options(arguments: tuple[str, ...]) -> dict[str, str]:
+    """The flags that are in force. With a configuration file, etcd ignores all others."""
+    flags = flag_options(arguments)
+    return {"config-file": flags["config-file"]} if flags.get("config-file") else flags
+
+
 def environment_options(environment: Mapping[str, str]) -> dict[str, str]:
     return {
         name.removeprefix(PREFIX).lower().replace("_", "-"): value

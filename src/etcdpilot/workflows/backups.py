@@ -13,11 +13,11 @@ from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.etcd.v2_api import REMOVED
+from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.spec.backups import LastBackup
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
+from etcdpilot.model.state.restoring import V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.last_backup import forget_backup, note_backup
 from etcdpilot.state.schedules import note_scheduled_run
@@ -88,16 +88,35 @@ async def save(
 
 
 async def with_warnings(saved: Saved, context: ClusterContext) -> Saved:
-    """Says that v2 keys are missing if the cluster serves that API. The members are asked, because
-    their options may not be in a cluster file."""
-    from etcdpilot.etcd.v2_api import is_served
-
     release = saved.manifest.etcd_version
     if PATTERN.fullmatch(release) and Version.parse(release).line >= REMOVED:
         return saved
-    if context.wanted.serves_v2 or await is_served(context.connection):
-        return replace(saved, warnings=(*saved.warnings, V2_IS_NOT_SAVED))
-    return saved
+    return replace(saved, warnings=(*saved.warnings, *await v2_left_out(context)))
+
+
+async def v2_left_out(context: ClusterContext) -> tuple[str, ...]:
+    """The warning for every backup of a cluster that serves the v2 API. The members are asked,
+    because they may run with other options than those in a cluster file."""
+    from etcdpilot.etcd.v2_api import v2_store_of
+
+    match await v2_store_of(context.connection):
+        case V2Store.OFF:
+            return ()
+        case V2Store.HAS_KEYS:
+            return (f"{V2_IS_MISSING} This cluster has v2 keys. Back them up separately.",)
+        case V2Store.EMPTY | V2Store.NOT_LISTED:
+            return (V2_IS_NOT_SAVED,)
+        case None:
+            return (
+                f"{V2_IS_MISSING} No member answers over HTTP, so it is unknown whether there are v2 keys.",
+            )
+
+
+async def v2_left_out_of(chosen: SelectedCluster) -> tuple[str, ...]:
+    from etcdpilot.workflows.opening import open_cluster
+
+    async with open_cluster(chosen.wanted, chosen.state) as context:
+        return await v2_left_out(context)
 
 
 async def prune(

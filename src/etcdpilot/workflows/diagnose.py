@@ -25,12 +25,13 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.observing.certificates_here import THIS_MACHINE
+from etcdpilot.observing.client_paths import admission_of
 from etcdpilot.observing.consumers import consumers_in, files_here, is_here, probes_in
 from etcdpilot.observing.evidence import look_at_members
 from etcdpilot.observing.external import require_permission
 from etcdpilot.observing.external_certificates import look_at_external_certificates
 from etcdpilot.observing.served_certificates import ports_of
-from etcdpilot.rendering.running import flag_options
+from etcdpilot.rendering.running import command_line_options
 from etcdpilot.workflows.external import open_endpoints
 from etcdpilot.workflows.machines import left_machines
 from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts, look_at_old_hosts
@@ -67,6 +68,7 @@ async def diagnose_external_cluster(
         evidence = await ask_members(connection, effort=effort)
         if any(is_denied(each.status) for each in evidence.members):
             await require_permission(connection)
+        admission = known.admission if known else await admission_of(evidence, connection)
     if known is None:
         ports, own = tuple(ports_of(evidence.members)), config.credentials
         report = await look_at_external_certificates(name, ports, own, evidence.now)
@@ -88,6 +90,7 @@ async def diagnose_external_cluster(
         findings=known.findings,
         unseen_certificates=known.unseen_certificates,
         certificates_at=known.certificates_at,
+        admission=admission,
         room=tuple(room_of(here)),
         consumers=consumers_in(THIS_MACHINE, files),
         probes=probes_in(THIS_MACHINE, files) if here else (),
@@ -121,7 +124,7 @@ def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
 
     for member in here:
         if isinstance(member.arguments, Known):
-            data = Path(flag_options(member.arguments.value).get("data-dir", "/nowhere"))
+            data = Path(command_line_options(member.arguments.value).get("data-dir", "/nowhere"))
             if data.is_dir():
                 yield member.name, free_bytes(data)
 
@@ -268,6 +271,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         needs_directory=has_own_directory(context.wanted),
         interrupted="" if is_changing else unfinished,
         is_changing=is_changing,
+        gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
     )
 
 

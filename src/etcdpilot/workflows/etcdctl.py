@@ -11,7 +11,7 @@ from typing import NoReturn
 
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.etcd.v2_api import OFF_BY_DEFAULT
+from etcdpilot.model.etcd.v2_api import OFF_BY_DEFAULT, V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.users import ROOT
@@ -89,6 +89,14 @@ async def best_endpoint(chosen: SelectedCluster) -> tuple[str, ...]:
 
     async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
         return first_client_url(context.wanted.member(await choose_source(context.connection)))
+
+
+async def v2_store(chosen: SelectedCluster) -> V2Store | None:
+    from etcdpilot.etcd.v2_api import v2_store_of
+    from etcdpilot.workflows import opening
+
+    async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+        return await v2_store_of(context.connection)
 
 
 def client_environment(
@@ -183,7 +191,9 @@ def run_etcdctl(chosen: SelectedCluster, arguments: Sequence[str]) -> NoReturn:
     tool = find_etcdctl(chosen.wanted)
     use_v2 = os.environ.get("ETCDCTL_API") == "2"
     if use_v2:
-        require_v2(chosen.wanted)
+        import asyncio
+
+        require_v2(chosen.wanted, asyncio.run(v2_store(chosen)))
     variables = own_environment()
     sys.stdout.flush()
     if reached_through_ssh(chosen):

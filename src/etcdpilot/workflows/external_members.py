@@ -8,9 +8,10 @@ from dataclasses import replace
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
+from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands import external_members as planning
 from etcdpilot.workflows import looking
@@ -44,7 +45,7 @@ async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
             remedy=Remedy("To go on with it:", Command("member add {}", there.name)),
         )
     context.wanted = context.hosts.wanted = planning.with_newcomer(context.wanted, name, urls)
-    return planning.join_plan(await look(context), name, urls)
+    return await joinable(planning.join_plan(await look(context), name, urls), context)
 
 
 async def substitute(context: ClusterContext, name: str, host: str | None) -> Plan:
@@ -76,7 +77,28 @@ async def substitute(context: ClusterContext, name: str, host: str | None) -> Pl
     urls = peer_urls(old, host) if host else old.advertise_peer_urls
     both = tuple(dict.fromkeys((*old.advertise_peer_urls, *urls)))
     context.wanted = context.hosts.wanted = planning.with_urls(context.wanted, old.name, both)
-    return planning.replace_plan(await look(context), old.name, urls)
+    return await joinable(planning.replace_plan(await look(context), old.name, urls), context)
+
+
+async def joinable(plan: Plan, context: ClusterContext) -> Plan:
+    """Refused if the member list has an outdated peer URL: the new member would look there."""
+    from etcdpilot.diagnosing.peer_urls import outdated_peer_urls
+    from etcdpilot.model.etcd.comparison import Effort
+    from etcdpilot.observing.evidence import look_at_members
+
+    if plan.refusals or not any(isinstance(each.step, AddLearner) for each in plan.steps):
+        return plan
+    evidence = await look_at_members(context.connection, effort=Effort.NONE)
+    refusals = (
+        Refusal(
+            f"No member can be added while the peer URL of {each.where} is outdated.",
+            f"{each.what} The new member would look for it at the old one.",
+            each.remedy,
+            each.rule,
+        )
+        for each in outdated_peer_urls(evidence)
+    )
+    return replace(plan, refusals=tuple(refusals))
 
 
 def note_replaced(context: LockedContext, name: str) -> None:

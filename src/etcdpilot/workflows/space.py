@@ -6,7 +6,9 @@ from dataclasses import replace
 from functools import partial
 
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
 from etcdpilot.model.steps.space_steps import DefragmentMember
+from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs
@@ -34,7 +36,18 @@ async def make_room(
 ) -> Plan:
     """The plan that repairs a cluster that is read-only because its database is full."""
     inputs = await looking.look(context, remember_identity(context.identity))
-    return nospace_plan(inputs, keep, up_to, prove=prove)
+    plan = nospace_plan(inputs, keep, up_to, prove=prove)
+    return plan if context.wanted.has_hosts else await with_v2_warning(plan, context)
+
+
+async def with_v2_warning(plan: Plan, context: ClusterContext) -> Plan:
+    """Without access to the hosts, the planner does not know the options of the members."""
+    from etcdpilot.workflows.backups import v2_left_out
+
+    if not any(isinstance(each.step, SaveSnapshot) for each in plan.steps):
+        return plan
+    others = (each for each in plan.warnings if each != V2_IS_NOT_SAVED)
+    return replace(plan, warnings=(*others, *await v2_left_out(context)))
 
 
 def defragmentation(worth: Worth, only: frozenset[str]) -> Change:

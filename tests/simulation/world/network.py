@@ -115,6 +115,13 @@ class Socket:
         if request.startswith(b"GET /metrics"):
             quota = self.listener.process.options.get("quota-backend-bytes", DEFAULT_QUOTA)
             return f"HTTP/1.0 200 OK\r\n\r\netcd_server_quota_backend_bytes {quota}\n".encode()
+        if request.startswith(b"GET /version"):
+            release = self.listener.process.version
+            return f'HTTP/1.0 200 OK\r\n\r\n{{"etcdserver": "{release}"}}'.encode()
+        if request.startswith(b"POST /v3"):  # an answer that shows nothing of authentication
+            return (
+                b'HTTP/1.0 504 Gateway Timeout\r\n\r\n{"message": "etcdserver: request timed out"}'
+            )
         return b"HTTP/1.0 404 Not Found\r\n\r\n" if request.startswith(b"GET") else b"\0"
 
     def close(self):

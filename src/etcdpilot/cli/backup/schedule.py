@@ -17,7 +17,6 @@ from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.selecting import read
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
 from etcdpilot.workflows.selected import SelectedCluster, require_records
 
 RULES = {"": "last", "h": "hourly", "d": "daily", "w": "weekly"}  # by the unit of --keep
@@ -145,6 +144,7 @@ def install_on_members(
 ) -> None:
     from etcdpilot.rendering.schedule import on_members
     from etcdpilot.workflows.backup_schedule import scheduling_members
+    from etcdpilot.workflows.backups import v2_left_out_of
 
     maintain(call, chosen, scheduling_members(chosen.wanted, when, keep))
     if not call.prints_text:
@@ -158,8 +158,8 @@ def install_on_members(
             Command("backup collect --prune"),
         )
     )
-    if chosen.wanted.serves_v2:
-        click.echo(f"! {V2_IS_NOT_SAVED}", err=True)
+    for warning in asyncio.run(v2_left_out_of(chosen)):
+        click.echo(f"! {warning}", err=True)
 
 
 def remove_from_members(call: Invocation, chosen: SelectedCluster) -> None:

@@ -196,6 +196,21 @@ DIAGNOSES: dict[str, Explanation] = {
         + " stops them and renames their data. Those that the cluster file names join as new members. Writes that "
         "the old cluster has accepted meanwhile are only in the renamed data.",
     ),
+    "CLU-028": Explanation(
+        "The member list has an outdated peer URL",
+        "The member listens at another peer URL than the member list says. etcd reads `initial-advertise-peer-urls` "
+        "only at the first start.",
+        "Other members cannot connect to it, and no new member can join.",
+        "Correct the list: "
+        + Command("member update NAME HOST")
+        + ". If the list is right, correct the member's `listen-peer-urls`.",
+    ),
+    "CLU-029": Explanation(
+        "An advertised client URL does not work",
+        "The member answers etcdpilot, but not at a client URL that it has in the member list.",
+        "Clients that take their endpoints from the member list fail, such as Patroni and `etcdctl --cluster`.",
+        "If it is a warning, correct `advertise-client-urls`. If it is a note, the URL may work from other machines.",
+    ),
     "DATA-001": Explanation(
         "A member has lost its data",
         "The member is in the member list and does not run. Its data directory is empty, or contains older data than "
@@ -424,6 +439,32 @@ DIAGNOSES: dict[str, Explanation] = {
         "etcd is restarted again and again, which makes it harder to free space.",
         "Set the path of the probe to `/health?exclude=NOSPACE&serializable=true`.",
     ),
+    "CONS-003": Explanation(
+        "The HTTP gateway is not served",
+        "gRPC works at the client URL, but JSON over HTTP does not. `enable-grpc-gateway` is false, which is the default "
+        "of etcd 3.4 with a configuration file, or `listen-client-http-urls` moves it to another port.",
+        "Patroni and APISIX use only the gateway.",
+        "If a client needs it, set `enable-grpc-gateway: true`, or give the client the other port.",
+    ),
+    "CONS-004": Explanation(
+        "The HTTP gateway cannot connect to its own member",
+        "The gateway is a gRPC client of its member, and shows the server certificate as its client certificate.",
+        "gRPC works, but all requests of Patroni and APISIX fail.",
+        "Use a server certificate with the usage “client auth”, signed by a CA in `trusted-ca-file`.",
+    ),
+    "CONS-005": Explanation(
+        "The HTTP gateway refuses a certificate with a common name",
+        "While authentication and `client-cert-auth` are on, the gateway answers 400 to every client whose certificate "
+        "has a common name.",
+        "A certificate that works with etcdctl does not work with Patroni or APISIX.",
+        "Give these clients a user with a password, and a certificate without a common name.",
+    ),
+    "CONS-006": Explanation(
+        "A client uses an API that the cluster does not serve",
+        "Patroni with the section `etcd` uses the v2 API. APISIX needs the gateway at /v3, which is new in etcd 3.4.",
+        "The client cannot use the cluster.",
+        "For Patroni, rename the section to `etcd3`. For APISIX, upgrade etcd.",
+    ),
     "VER-001": Explanation(
         "The release has known bugs",
         "etcd's changelogs and security advisories name bugs in this release.",
@@ -442,8 +483,8 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "VER-004": Explanation(
         "The v2 API is on",
-        "The member runs with `--enable-v2`, or with etcd before 3.4, where that is the default.",
-        "etcd 3.6 does not have this API, and does not start on data that was written through it.",
+        "The member answers at /v2/keys. It runs with `enable-v2`, or with etcd before 3.4, where that is the default.",
+        "No backup contains its keys. etcd 3.6 does not have this API, and does not start on data that was written through it.",
         "Move the programs that use it to the v3 API before the upgrade to 3.6.",
     ),
     "VER-005": Explanation(
@@ -471,7 +512,8 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "AUTH-002": Explanation(
         "Clients need no certificate",
-        "The member uses https, but was started without `client-cert-auth` and without `trusted-ca-file`.",
+        "The member uses https, but accepts clients without a certificate: it has neither `client-cert-auth` nor "
+        "`trusted-ca-file`.",
         "The traffic is encrypted, but anyone who reaches the port can read and change all keys, unless etcd's access "
         "control is enabled.",
         "Set `client-cert-auth: true` and `trusted-ca-file`, and restart the members one at a time.",

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import Enum
 
 from etcdpilot.model.etcd.versions import Version
 
 ENABLE_V2 = "enable-v2"
 OFF_BY_DEFAULT = (3, 4)
 REMOVED = (3, 6)
+
+
+class V2Store(Enum):
+    """What a member answers, the most telling first. No listing shows keys that begin with `_`."""
+
+    HAS_KEYS = "has-keys"
+    NOT_LISTED = "not-listed"  # it is served, but wants a login
+    EMPTY = "empty"
+    OFF = "off"
 
 
 def serves_v2(options: Mapping[str, str], release: Version | None) -> bool:

@@ -10,14 +10,17 @@ from typing import TYPE_CHECKING
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from datetime import datetime
 
     from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
     from etcdpilot.model.etcd.comparison import Digest
+    from etcdpilot.model.etcd.v2_api import V2Store
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.client_paths import GatewayAnswer
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.status import Backups
     from etcdpilot.model.state.auth_differences import AuthDifferences
@@ -25,6 +28,8 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.returned import ReturnedMember
 
 NOT_ASKED = Unknown("it was not asked")
+NO_OTHER_ADDRESSES = Addresses()
+UNKNOWN_ADMISSION = ClientAdmission()
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +110,9 @@ class MemberEvidence:
     clock: Known[float] | Unknown = NOT_ASKED  # seconds that it is ahead of this machine
     denied: Unknown | None = None  # why it tells this user nothing, although it works
     handshake: Handshake | None = None  # of a member that accepts connections and does not answer
+    gateway: Known[GatewayAnswer] | Unknown = NOT_ASKED
+    v2: Known[V2Store] | Unknown = NOT_ASKED
+    addresses: Addresses = NO_OTHER_ADDRESSES
 
     @property
     def answers(self) -> bool:
@@ -124,6 +132,7 @@ class Consumer:
     file: str
     endpoints: tuple[str, ...]
     certificate: str = ""  # the path of its client certificate
+    api: ClientApi = ClientApi.GRPC
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +172,7 @@ class DesiredState:
     needs_directory: bool = False  # new releases of etcd come from a directory that the user names
     restoring: str = ""  # the command that has stopped the old cluster, and is not finished
     auth: AuthDifferences | None = None
+    gateway_users: tuple[str, ...] = ()  # consumers that need the HTTP gateway
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,6 +194,14 @@ class ClusterEvidence:
     certificates_at: datetime | None = None  # when certificates were last looked at
     unseen_certificates: tuple[str, ...] = ()  # which ones, and why
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
+    admission: ClientAdmission = UNKNOWN_ADMISSION
+
+    @property
+    def auth_enabled(self) -> bool | None:
+        """As the members answered; None if they did not show it."""
+        gateways = (each.gateway.value for each in self.members if isinstance(each.gateway, Known))
+        shown = (each.auth_enabled for each in gateways if each.auth_enabled is not None)
+        return next(shown, self.admission.auth_enabled)
 
     def host(self, member: str) -> HostEvidence | None:
         return next((each for each in self.hosts if each.name == member), None)

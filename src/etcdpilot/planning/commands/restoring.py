@@ -44,6 +44,7 @@ from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.given import given_refusals
 from etcdpilot.planning.checks.learners import upgrade_first
+from etcdpilot.planning.checks.v2_api import serving_v2
 from etcdpilot.planning.converge.members import is_used_again, needs_binary
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.options import InitialCluster
@@ -274,7 +275,7 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
                 + "\n      "
                 + Command("kv import keys.jsonl --only-missing")
             )
-        if inputs.wanted.serves_v2:
+        if serving_v2(inputs) or inputs.wanted.serves_v2:
             yield (
                 f"{V2_IS_MISSING} {inputs.wanted.name} serves that API. Save its v2 keys before the restore, and "
                 "write them again afterwards. If flannel uses this cluster, save its network configuration in a "

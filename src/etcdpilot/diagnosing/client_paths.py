@@ -1,0 +1,274 @@
+"""Where other clients fare differently from etcdpilot, which uses gRPC at the URL that it was
+given: the HTTP gateway, the v2 API, and the client URLs in the member list."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, statuses_of
+from etcdpilot.diagnosing.consumers import place
+from etcdpilot.diagnosing.options import options_of
+from etcdpilot.model.addresses import MemberUrl, is_own_machine
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.etcd.gateway import ENABLE_GATEWAY, HTTP_URLS, PREFIX, is_off_by_default
+from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.etcd.v2_api import ENABLE_V2, V2Store, serves_v2
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.client_paths import ClientApi, GatewayAnswer, GatewayState, Obstacle
+from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer
+from etcdpilot.model.sentences import listed, quoted
+
+WHO = "etcdpilot and etcdctl use gRPC, which works. Patroni and APISIX use the gateway."
+
+
+def gateways_in(evidence: ClusterEvidence, state: GatewayState) -> dict[str, GatewayAnswer]:
+    return {
+        member.name: member.gateway.value
+        for member in members_of(evidence)
+        if member.answers
+        and isinstance(member.gateway, Known)
+        and member.gateway.value.state is state
+    }
+
+
+def consumers_of(evidence: ClusterEvidence, api: ClientApi) -> list[Consumer]:
+    """Those that use this API of this cluster."""
+    members = members_of(evidence)
+    urls = (url for each in members if each.entry for url in (each.url, *each.entry.client_urls))
+    places, hosts = set(map(place, urls)), {each.name for each in members}
+    return [
+        consumer
+        for consumer in evidence.consumers
+        if consumer.api is api
+        and any(
+            each in places or (consumer.where in hosts and is_own_machine(each[0]))
+            for each in map(place, consumer.endpoints)
+        )
+    ]
+
+
+def gateway_users(evidence: ClusterEvidence) -> tuple[str, ...]:
+    found = (each.program for each in consumers_of(evidence, ClientApi.GATEWAY))
+    return tuple(dict.fromkeys(found)) or (
+        evidence.desired.gateway_users if evidence.desired else ()
+    )
+
+
+def who_fails(evidence: ClusterEvidence) -> str:
+    users = gateway_users(evidence)
+    return f"gRPC works, but the gateway is needed by {listed(users)}." if users else WHO
+
+
+def has_finding(evidence: ClusterEvidence, rule: str, member: str) -> bool:
+    """About its certificate, which names the cause."""
+    return any(each.rule == rule and each.where == member for each in evidence.findings)
+
+
+def setting(evidence: ClusterEvidence, member: str, option: str, value: str) -> Advice:
+    if evidence.managed:
+        return Remedy(
+            f"Set `{option}: {value}` under etcd.options in the cluster file, then run:",
+            Command("apply"),
+        )
+    file = options_of(evidence).get(member, {}).get("config-file")
+    where = quoted(file) if file else "the options of etcd"
+    return f"Set `{option}: {value}` in {where}, and restart the members one at a time."
+
+
+def gateway_off(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Only a note if it seems to be off on purpose, and nobody is known to need it."""
+    names = tuple(gateways := gateways_in(evidence, GatewayState.OFF))
+    if not names:
+        return
+    options = options_of(evidence).get(names[0], {})
+    by_default = is_off_by_default(options, Version.parse(statuses_of(evidence)[names[0]].version))
+    severity = Severity.INFO
+    if by_default or gateways_in(evidence, GatewayState.WORKS):
+        severity = Severity.WARNING
+    cause = "With a configuration file, etcd 3.4 leaves it off by default. " if by_default else ""
+    yield Finding(
+        "CONS-003",
+        Severity.ERROR if gateway_users(evidence) else severity,
+        listed(names),
+        f"The HTTP gateway is off: {gateways[names[0]].prefix}/… answers 404.",
+        cause + who_fails(evidence),
+        setting(evidence, names[0], ENABLE_GATEWAY, "true"),
+    )
+
+
+def only_grpc(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """A note, because clients of the gateway may have been given the other port."""
+    names = tuple(gateways_in(evidence, GatewayState.ONLY_GRPC))
+    if names:
+        yield Finding(
+            "CONS-003",
+            Severity.INFO,
+            listed(names),
+            f"The client URL serves only gRPC, as with `{HTTP_URLS}`.",
+            f"{WHO} Patroni also takes this URL from the member list, unless it has `use_proxies: true`.",
+            f"If such clients use this cluster, give them the URLs in `{HTTP_URLS}`, or remove this option.",
+        )
+
+
+def gateway_broken(evidence: ClusterEvidence) -> Iterator[Finding]:
+    for name, gateway in gateways_in(evidence, GatewayState.BROKEN).items():
+        if has_finding(evidence, "TLS-004", name):
+            continue
+        is_tls = any(
+            each.name == name and each.url.startswith("https:") for each in evidence.members
+        )
+        yield Finding(
+            "CONS-004",
+            Severity.ERROR if gateway_users(evidence) else Severity.WARNING,
+            name,
+            f"The HTTP gateway cannot connect to its own member: {quoted(gateway.said)}.",
+            who_fails(evidence)
+            + (
+                " It connects with the server certificate as its client certificate."
+                if is_tls
+                else ""
+            ),
+            "Give the member a server certificate with the usage “client auth”, signed by a CA in its "
+            "`trusted-ca-file`, and restart it."
+            if is_tls
+            else "Check that the member can connect to its own `listen-client-urls`, and restart it.",
+        )
+
+
+def common_name_refused(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """With a cluster file, the certificate is etcdpilot's own, and consumers get suitable ones."""
+    names = tuple(gateways_in(evidence, GatewayState.REFUSES_COMMON_NAME))
+    if names and not evidence.managed:
+        yield Finding(
+            "CONS-005",
+            Severity.WARNING if gateway_users(evidence) else Severity.INFO,
+            CLUSTER,
+            "The HTTP gateway refuses this client certificate, because it has a common name and authentication is on.",
+            f"{WHO} With such a certificate they get “400 CommonName of client sending a request against gateway will "
+            "be ignored”.",
+            Remedy(
+                "Give such clients a user with a password, and a certificate without a common name. With the files of "
+                "the CA:",
+                Command.shell(
+                    "openssl req -new -newkey rsa:2048 -nodes -subj /O=etcd-gateway -keyout gateway.key -out gateway.csr"
+                ),
+                Command.shell(
+                    "openssl x509 -req -in gateway.csr -CA CA-CERT {} CA-KEY {} -days 365 -out gateway.crt",
+                    "-CAkey",
+                    "-CAcreateserial",
+                ),
+            ),
+        )
+
+
+def v2_stores(evidence: ClusterEvidence) -> dict[str, V2Store]:
+    """A member that does not answer over HTTP is judged by its options, if they show enough."""
+    stores = {}
+    options, statuses = options_of(evidence), statuses_of(evidence)
+    for member in members_of(evidence):
+        own, status = options.get(member.name, {}), statuses.get(member.name)
+        show_enough = own and (ENABLE_V2 in own or "config-file" not in own)
+        if isinstance(member.v2, Known):
+            stores[member.name] = member.v2.value
+        elif status and show_enough and serves_v2(own, Version.parse(status.version)):
+            stores[member.name] = V2Store.NOT_LISTED
+    return stores
+
+
+def v2_api(evidence: ClusterEvidence) -> Iterator[Finding]:
+    serving = {name: each for name, each in v2_stores(evidence).items() if each is not V2Store.OFF}
+    if not serving:
+        return
+    is_empty = set(serving.values()) == {V2Store.EMPTY}
+    keys = ", and has keys" if V2Store.HAS_KEYS in serving.values() else ""
+    yield Finding(
+        "VER-004",
+        Severity.WARNING,
+        listed(tuple(serving)),
+        f"The v2 API is on{', but lists no keys' if is_empty else keys}.",
+        "No backup contains its keys. etcd 3.6 does not have it, and does not start on data that was written through it.",
+        "Move clients that still use it to the v3 API before the upgrade to 3.6.",
+    )
+
+
+def api_not_served(evidence: ClusterEvidence) -> Iterator[Finding]:
+    if set(v2_stores(evidence).values()) == {V2Store.OFF}:
+        for consumer in consumers_of(evidence, ClientApi.V2):
+            yield Finding(
+                "CONS-006",
+                Severity.ERROR,
+                consumer.where,
+                f"{consumer.program} uses the v2 API, but no member serves it.",
+                "It is off by default since etcd 3.4, and gone since 3.6. Keys that were written through it are not "
+                "visible through the v3 API.",
+                f"In {consumer.file}, rename the section `etcd` to `etcd3`. Do that on all its hosts, then restart it "
+                "on the primary first.",
+            )
+    prefixes = {each.prefix for each in gateways_in(evidence, GatewayState.WORKS).values()}
+    for consumer in consumers_of(evidence, ClientApi.GATEWAY):
+        if consumer.program == "APISIX" and prefixes - {PREFIX}:
+            yield Finding(
+                "CONS-006",
+                Severity.ERROR,
+                consumer.where,
+                f"APISIX uses {PREFIX}/…, but this release of etcd has its gateway at {min(prefixes - {PREFIX})}/….",
+                "APISIX needs etcd 3.4 or newer.",
+                "Upgrade etcd, one minor release at a time.",
+            )
+
+
+def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """A URL that cannot work anywhere is a warning. Others may only be out of reach from here."""
+    from_here: dict[str, list[str]] = defaultdict(list)
+    for member in members_of(evidence):
+        listening = urls_in(options_of(evidence).get(member.name, {}).get("listen-client-urls", ""))
+        for url, obstacle in member.addresses.blocked:
+            if obstacle is Obstacle.NOT_IN_SANS and has_finding(evidence, "TLS-003", member.name):
+                continue
+            if not is_wrong(url, obstacle, member.url, listening):
+                from_here[member.name].append(f"{quoted(url)} ({obstacle.value})")
+                continue
+            yield Finding(
+                "CLU-029",
+                Severity.WARNING,
+                member.name,
+                f"The member advertises {quoted(url)} to clients, but {obstacle.value}. It answers at {member.url}.",
+                "Clients that take their endpoints from the member list cannot use it, such as Patroni and "
+                "`etcdctl --cluster`.",
+                Remedy("Restart the member with the URLs of the cluster file:", Command("apply"))
+                if evidence.managed
+                else f"Set `advertise-client-urls: {member.url}` in the options of the member, and restart it.",
+            )
+    if from_here:
+        urls = "; ".join(url for each in from_here.values() for url in each)
+        yield Finding(
+            "CLU-029",
+            Severity.INFO,
+            listed(tuple(from_here)),
+            f"From this machine, advertised client URLs do not work: {urls}.",
+            "etcdpilot used other URLs. Clients that take their endpoints from the member list would fail here, but "
+            "may work elsewhere.",
+            "Clients on this machine must keep to their own endpoints: for Patroni, set `use_proxies: true`.",
+        )
+
+
+def is_wrong(url: str, obstacle: Obstacle, used: str, listening: tuple[MemberUrl, ...]) -> bool:
+    """We reached the member at one of its own listeners, so nothing forwards in between."""
+    if obstacle in (Obstacle.OTHER_SCHEME, Obstacle.NOT_IN_SANS):
+        return True
+    is_direct = any(each in listening for each in urls_in(used))
+    return obstacle is Obstacle.REFUSED and is_direct and not set(urls_in(url)) & set(listening)
+
+
+RULES = (
+    api_not_served,
+    gateway_off,
+    gateway_broken,
+    advertised_urls,
+    common_name_refused,
+    only_grpc,
+    v2_api,
+)

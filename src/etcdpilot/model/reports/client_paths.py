@@ -1,0 +1,81 @@
+"""What others meet at a member if they do not connect like etcdpilot does."""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import TYPE_CHECKING
+
+from etcdpilot.libs.values import dataclass
+
+if TYPE_CHECKING:
+    from etcdpilot.model.etcd.v2_api import V2Store
+    from etcdpilot.model.knowledge import Known, Unknown
+
+
+class ClientApi(Enum):
+    GRPC = "grpc"
+    GATEWAY = "gateway"
+    V2 = "v2"
+
+
+class GatewayState(Enum):
+    WORKS = "works"  # etcd answers through it, perhaps by asking for a login
+    REFUSES_COMMON_NAME = "refuses-common-name"
+    OFF = "off"
+    BROKEN = "broken"  # it cannot connect to its own member
+    ONLY_GRPC = "only-grpc"  # this port does not speak HTTP/1.1
+
+
+@dataclass(frozen=True, slots=True)
+class GatewayAnswer:
+    """`auth_enabled` is None if the answer does not show it. `said`: the error of a broken one."""
+
+    state: GatewayState
+    prefix: str = ""
+    auth_enabled: bool | None = None
+    said: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class HttpApis:
+    """The ways to a member's keys besides gRPC."""
+
+    gateway: Known[GatewayAnswer] | Unknown
+    v2: Known[V2Store] | Unknown
+
+
+class Obstacle(Enum):
+    """Why a URL does not lead to etcd."""
+
+    UNKNOWN_NAME = "its name does not resolve"
+    REFUSED = "it refuses connections"
+    SILENT = "it does not answer"
+    OTHER_SCHEME = "that port uses the other scheme"
+    NOT_IN_SANS = "its host is not in the SANs of the certificate"
+    OTHER_SERVER = "something else answers there"
+
+
+@dataclass(frozen=True, slots=True)
+class PeerPorts:
+    """Tried only if the member may have moved. True: the port accepts connections. False: it
+    refuses them. None: nothing comes back."""
+
+    listed: bool | None
+    other: bool | None
+
+
+@dataclass(frozen=True, slots=True)
+class Addresses:
+    """The URLs in the member list, other than the one at which the member was asked."""
+
+    blocked: tuple[tuple[str, Obstacle], ...] = ()  # client URLs
+    peer_ports: PeerPorts | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class ClientAdmission:
+    """Who is let in. `without_certificate`: members that answer over https although the client
+    shows none."""
+
+    auth_enabled: bool | None = None
+    without_certificate: tuple[str, ...] = ()
