@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from datetime import timedelta
-from types import SimpleNamespace
-from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -182,11 +181,14 @@ def test_recovery_from_nospace_takes_a_snapshot_first_and_tests_a_write_last() -
     )
 
 
-def test_the_quota_of_a_member_is_known_before_its_new_address_is_applied() -> None:
-    """Until then, it answers at its earlier address. Before 3.6, only its options say its quota."""
+def test_the_quota_of_a_member_is_known_before_its_new_address_is_applied(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Until then, it answers at its earlier address. Without metrics, its options tell it."""
+    monkeypatch.setattr("etcdpilot.applying.space.quota_in_metrics", AsyncMock(return_value=0))
     before = member(0, options=(("quota-backend-bytes", "4096"),))
-    context: Any = SimpleNamespace(wanted=cluster(before=(before,)))
-    assert asyncio.run(quota_of("etcd-0 (before)", status(0), context)) == 4096
+    wanted = cluster(before=(before,))
+    assert asyncio.run(quota_of("etcd-0 (before)", status(0), wanted, None)) == 4096
 
 
 def test_without_the_nospace_alarm_only_a_write_is_tested() -> None:

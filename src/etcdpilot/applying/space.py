@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -17,7 +19,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.deadlines import seconds_for
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 from etcdpilot.model.steps.space_steps import (
@@ -26,18 +28,22 @@ from etcdpilot.model.steps.space_steps import (
     DisarmNoSpace,
     ProveWrite,
 )
+from etcdpilot.model.units import size
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.evidence import quota_in_metrics
 from etcdpilot.observing.members import ask
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
+    from etcdpilot.etcd.cluster_connection import ClusterConnection
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.observation import EtcdObservation
 
 COMPACTING_SECONDS = 300.0
 LEAST_SECONDS = 60.0  # for a defragmentation
 PATIENCE = 120.0
 # The part of the quota that may be used. Otherwise the next writes would raise the alarm again.
-NEARLY_FULL = 0.95
+FULL = 0.95
 SAME_FOR = 3  # equal results in a row, a quarter of a second apart, after which compaction counts as finished
 
 
@@ -135,35 +141,72 @@ async def caught_up(name: str, context: StepContext) -> AsyncIterator[str]:
 
 async def disarm(step: DisarmNoSpace, context: StepContext) -> None:
     """Also for members that are gone. ClusterFailed if a database still uses its whole quota."""
-    for name, status in (await ask(context.connection)).statuses:
-        if isinstance(status, Known):
-            require_room(name, status.value, await quota_of(name, status.value, context))
+    observed = await with_quotas(await ask(context.connection), context.wanted, context.connection)
+    if fullest := fuller_than(FULL, observed):
+        name, status = fullest
+        why, remedy = await explain_size(
+            status, context.connection, is_frozen=context.wanted.has_hosts
+        )
+        raise ClusterFailed(
+            f"The database of {name} is still as large as its quota.", why=why, remedy=remedy
+        )
     await context.connection.client().maintenance.disarm(alarm=AlarmType.NOSPACE)
 
 
-def require_room(name: str, status: MemberStatus, quota: int) -> None:
-    if 0 < quota * NEARLY_FULL <= status.db_size:
-        raise ClusterFailed(
-            f"The database of {name} is still as large as its quota.",
-            why=f"It has {status.db_size} bytes, {status.db_size_in_use} of them in use; the quota is {quota}.",
-            remedy=Remedy(
-                "etcd still accepts deletes. Find what takes space, delete keys that are not needed, then run this "
-                "again:",
-                Command("backup show latest --sizes"),
-                Command("ctl -- del --prefix KEYS"),
-                Command("recover nospace --keep-revisions 0"),
-            ),
-        )
+def fuller_than(share: float, observed: EtcdObservation) -> tuple[str, MemberStatus] | None:
+    """The fullest member, if its file takes this share of its quota."""
+    full = [
+        (name, status.value)
+        for name, status in observed.statuses
+        if isinstance(status, Known)
+        and 0 < share * (status.value.db_size_quota or 0) <= status.value.db_size
+    ]
+    return max(full, key=lambda each: each[1].db_size / (each[1].db_size_quota or 1), default=None)
 
 
-async def quota_of(name: str, status: MemberStatus, context: StepContext) -> int:
-    """Bytes, less than 1 for none. From 3.6 on it is part of the status. Before that, the cluster
-    file says it; or, if somebody else runs the cluster, the member's metrics."""
-    if status.db_size_quota:
-        return status.db_size_quota
-    if not context.wanted.has_hosts:
-        return await quota_in_metrics(context.connection, name)
-    return context.wanted.machine(name).quota or DEFAULT_QUOTA
+async def explain_size(
+    status: MemberStatus, connection: ClusterConnection, *, is_frozen: bool
+) -> tuple[str, Remedy]:
+    """What fills a database that was just defragmented, and what would free enough. Reads all
+    keys."""
+    from etcdpilot.model.reports.room import room_remedy, usage_text
+    from etcdpilot.observing.contents import look_at_contents
+
+    contents = await look_at_contents(connection.client(), only_sizes=True)
+    whole, quota = status.db_size, status.db_size_quota or 0
+    if isinstance(contents, Known):
+        usage = usage_text(contents.value, whole)
+    else:
+        usage = f"Its keys could not be measured: {contents.why}."
+    why = f"It takes {size(whole)} of {size(quota)}. {usage}"
+    return why, room_remedy(contents, whole, quota, is_frozen=is_frozen)
+
+
+async def with_quotas(
+    observed: EtcdObservation, wanted: ClusterSpec, connection: ClusterConnection
+) -> EtcdObservation:
+    """With `db_size_quota` in every status, whatever the release."""
+
+    async def of(name: str, status: Known[MemberStatus] | Unknown) -> Known[MemberStatus] | Unknown:
+        if isinstance(status, Unknown):
+            return status
+        quota = await quota_of(name, status.value, wanted, connection)
+        return Known(replace(status.value, db_size_quota=quota))
+
+    statuses = await asyncio.gather(*(of(*each) for each in observed.statuses))
+    names = (name for name, _ in observed.statuses)
+    return replace(observed, statuses=tuple(zip(names, statuses, strict=True)))
+
+
+async def quota_of(
+    name: str, status: MemberStatus, wanted: ClusterSpec, connection: ClusterConnection
+) -> int:
+    """Bytes, less than 1 for none. From 3.6 on it is part of the status. Before that, the member's
+    metrics say it, as for `doctor`, or else the cluster file."""
+    quota = status.db_size_quota or await quota_in_metrics(connection, name)
+    if quota or not wanted.has_hosts:
+        return quota
+    return wanted.machine(name).quota or DEFAULT_QUOTA
 
 
 async def prove_write(step: ProveWrite, context: StepContext) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.console.documents import fields_of, line, plain
 from etcdpilot.console.text import clean, columns, mark, printable, terminal_width
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange, PrefixSize
+from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.values import KeysCompared, Manifest, Verdict
 from etcdpilot.libs.values import dataclass
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.saving import Saved
+    from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.libs.snapshot.bbolt import BoltFile
     from etcdpilot.planning.commands.retention import Kept
 
@@ -180,7 +181,7 @@ class Wanted:
     keys: bool
     values: bool
     sizes: bool
-    depth: int
+    depth: int | None
     at: int | None
     limit: int | None
 
@@ -227,13 +228,15 @@ def _sizes(database: BoltFile, wanted: Wanted) -> Sequence[PrefixSize]:
 
 def _size_cells(each: PrefixSize) -> tuple[str, ...]:
     name = printable(each.prefix) if each.prefix else "(no slash)"
+    if each.is_rest:
+        name = f"{printable(each.prefix)} (other keys)".lstrip()
     return (name, str(each.keys), size(each.live_bytes), str(each.records), size(each.record_bytes))
 
 
 def _size_document(each: PrefixSize) -> dict[str, Any]:
     return {
         **_bytes_fields("prefix", each.prefix),
-        **fields_of(each, "keys", "live_bytes", "records", "record_bytes"),
+        **fields_of(each, "keys", "live_bytes", "records", "record_bytes", "is_rest", "is_key"),
     }
 
 

@@ -12,16 +12,9 @@ from etcdpilot.model.advice import Advice, Command, Remedy, cleaned, rendered
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean as clean
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.sentences import printable as printable
 
 UNBROKEN = "\x1f"  # a space within a command, which stays in one line so that it can be copied
-
-
-def printable(raw: bytes) -> str:
-    """Bytes as text. Escapes what is not printable, so that values cannot control the terminal."""
-    decoded = raw.decode("utf-8", errors="backslashreplace")
-    return "".join(
-        each if each.isprintable() else each.encode("unicode_escape").decode() for each in decoded
-    )
 
 
 def terminal_width() -> int:

@@ -14,8 +14,6 @@ from etcdpilot.diagnosing.cluster_state import (
     statuses_of,
 )
 from etcdpilot.diagnosing.thresholds import (
-    FREE_BYTES,
-    FREE_SHARE,
     LARGEST_QUOTA,
     QUOTA_CRITICAL,
     QUOTA_ERROR,
@@ -25,6 +23,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Digest, differences
+from etcdpilot.model.etcd.space import is_worth_defragmenting
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -191,7 +190,7 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
         severity = Severity.CRITICAL
     status = statuses_of(evidence)[name]
     free = status.db_size - status.most_in_use
-    may_be_free = free >= FREE_SHARE * status.db_size or not status.db_size_in_use
+    may_be_free = has_much_free_space(name, status, evidence) or not status.db_size_in_use
     unused = f" {size(free)} of the file are unused." if status.db_size_in_use else ""
     yield Finding(
         "DATA-006",
@@ -207,16 +206,18 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     )
 
 
+def has_much_free_space(name: str, status: MemberStatus, evidence: ClusterEvidence) -> bool:
+    return is_worth_defragmenting(
+        status.db_size, status.most_in_use, quota_of(name, status, evidence)
+    )
+
+
 def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
     """One finding for all of them: `defrag` does them one after the other."""
-    free = {
+    worth = {
         name: (status.db_size - status.most_in_use, status.db_size)
         for name, status in statuses_of(evidence).items()
-    }
-    worth = {
-        name: (unused, whole)
-        for name, (unused, whole) in free.items()
-        if unused >= FREE_BYTES and unused >= FREE_SHARE * whole
+        if has_much_free_space(name, status, evidence)
     }
     if not worth:
         return

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from etcdpilot.model.etcd import space
+
 MIB = 2**20
 GIB = 2**30
 
@@ -23,13 +25,13 @@ ELECTIONS_PERIOD = timedelta(minutes=15)  # etcd's own alert: four elections wit
 MANY_PENDING = 100  # proposals that wait; etcd refuses more from 5000 on
 
 # Shares of the quota that the database may fill. At the quota, etcd refuses writes.
-QUOTA_WARNING, QUOTA_ERROR, QUOTA_CRITICAL = 0.75, 0.85, 0.95
+QUOTA_WARNING, QUOTA_ERROR, QUOTA_CRITICAL = space.NEARLY_FULL, 0.85, 0.95
 LARGEST_QUOTA = 8 * GIB
 
 # The database grows so fast that it reaches its quota within this time.
 FULL_SOON, GROWTH_PERIOD = timedelta(days=4), timedelta(hours=6)
 
-FREE_SHARE, FREE_BYTES = 0.45, 100 * MIB  # inside a database; the same as of `defrag`
+FREE_SHARE, FREE_BYTES = space.FREE_SHARE, space.FREE_BYTES  # inside a database
 NEVER_COMPACTED = 100_000  # revisions
 LAGGING = 1000  # log entries behind the foremost member
 

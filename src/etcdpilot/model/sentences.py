@@ -10,6 +10,14 @@ def clean(text: str) -> str:
     )
 
 
+def printable(raw: bytes) -> str:
+    """Bytes as text. Escapes what is not printable, so that values cannot control the terminal."""
+    decoded = raw.decode("utf-8", errors="backslashreplace")
+    return "".join(
+        each if each.isprintable() else each.encode("unicode_escape").decode() for each in decoded
+    )
+
+
 def listed(names: tuple[str, ...]) -> str:
     """`a`, `a and b`, `a, b and c`."""
     if len(names) < 2:

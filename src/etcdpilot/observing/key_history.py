@@ -6,6 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 
@@ -34,6 +35,20 @@ async def history(client: CoreClient, key: bytes) -> tuple[WatchEvent, ...]:
     if first is not None and all(event.revision != first.mod_revision for event in events):
         events.insert(0, WatchEvent(EventType.PUT, first))
     return tuple(events)
+
+
+async def oldest_revision(client: CoreClient) -> int:
+    """The revision of the last compaction, or 1. It is searched with reads: a watch from revision 1
+    would tell it too, but without a compaction etcd would load the whole history for it."""
+    low, high = 1, (await client.kv.range(END_OF_KEYS, count_only=True)).header.revision
+    while low < high:
+        middle = (low + high) // 2
+        try:
+            await client.kv.range(END_OF_KEYS, revision=middle, count_only=True)
+            high = middle
+        except Compacted:
+            low = middle + 1
+    return low
 
 
 async def _before(client: CoreClient, key: bytes, oldest: int) -> KeyValue | None:

@@ -86,6 +86,7 @@ class CurrentFile:
 
 Planner = Callable[[ClusterContext], Awaitable[Plan]]
 Edit = Callable[[CurrentFile], Awaitable[str]]
+Shortfall = Callable[[ClusterContext], Awaitable[LeftUnhealthy | None]]
 NextStage = Callable[[LockedContext, "ChangeOutcome"], Awaitable["Change | None"]]
 
 
@@ -134,6 +135,8 @@ class Change:
     agreement: Agreement = Agreement.STEPS
     origin: Origin = Origin.USER
     then: NextStage | None = None
+    # what the steps have not achieved, although the cluster is healthy after them
+    shortfall: Shortfall | None = None
 
 
 class Dialog(Protocol):
@@ -272,14 +275,14 @@ async def run_stage(
     status: Status | None
     if change.goal is not Goal.MATCH_FILE:
         is_judged = steps and change.goal is Goal.KEEP_HEALTHY
-        status = await judge(context, last, dialog) if is_judged else None
+        status = await judge(context, change, last, dialog) if is_judged else None
         return ChangeOutcome(wanted, first, last, steps, status, edited=file.differs)
     remaining = await complete(context, first, dialog, record)
     if remaining is None and not unfinished(wanted, last):
         note_machines(context.wanted, state, context.hosts.not_reached)
         forget_replaced(file.path, file.text, wanted)
     if steps:
-        status = await judge(context, last, dialog, is_final=remaining is None)
+        status = await judge(context, change, last, dialog, is_final=remaining is None)
     else:
         status = await status_of_cluster(context)
     return ChangeOutcome(wanted, first, last, steps, status, remaining, file.differs)
@@ -325,7 +328,7 @@ async def execute_external(
                 forget_removed(context)
                 status: Status | None
                 if steps:
-                    status = await judge(context, last, dialog)
+                    status = await judge(context, change, last, dialog)
                 else:
                     status = (
                         await status_of_cluster(context) if change.goal is Goal.MATCH_FILE else None
@@ -334,7 +337,7 @@ async def execute_external(
 
 
 async def judge(
-    context: ClusterContext, last: Plan, dialog: Dialog, *, is_final: bool = True
+    context: ClusterContext, change: Change, last: Plan, dialog: Dialog, *, is_final: bool = True
 ) -> Status:
     """The state after a change. Raises ClusterFailed if it is worse than the plan expects, so that
     no further change follows. Any other problem goes to `dialog.conclude`.
@@ -345,6 +348,8 @@ async def judge(
     while True:
         status = await status_of_cluster(context)
         unhealthy = verdict(status, last, context.done)
+        if unhealthy is None and change.shortfall is not None:
+            unhealthy = await change.shortfall(context)
         if unhealthy is None or isinstance(unhealthy, LeftUnhealthy) or not is_final:
             dialog.conclude(unhealthy)
             return status

@@ -5,10 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from etcdpilot.model.plans.plans import Plan
+from etcdpilot.applying.space import explain_size, fuller_than, with_quotas
+from etcdpilot.model.errors import LeftUnhealthy
+from etcdpilot.model.etcd.space import NEARLY_FULL
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
 from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.steps import SaveSnapshot
+from etcdpilot.observing.members import ask
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs
@@ -20,13 +25,19 @@ from etcdpilot.workflows.rolling import require_members
 KEPT_REVISIONS = 1000  # of the history, when a full database is compacted
 
 
+async def look(context: ClusterContext, recorded: RecordedState) -> PlanningInput:
+    inputs = await looking.look(context, recorded)
+    etcd = await with_quotas(inputs.observed.etcd, context.wanted, context.connection)
+    return replace(inputs, observed=replace(inputs.observed, etcd=etcd))
+
+
 async def defragment(
     context: ClusterContext, worth: Worth, only: frozenset[str] = frozenset()
 ) -> Plan:
     """The plan that defragments the members, one at a time, the leader last. Members that this run
     has already defragmented are left out."""
     recorded = replace(remember_identity(context.identity), paused=paused_programs(context.state))
-    inputs = await looking.look(context, recorded)
+    inputs = await look(context, recorded)
     done = frozenset(step.member for step in context.done if isinstance(step, DefragmentMember))
     return defrag_plan(inputs, worth, only, done)
 
@@ -35,7 +46,8 @@ async def make_room(
     context: ClusterContext, keep: int = KEPT_REVISIONS, up_to: int = 0, *, prove: bool = True
 ) -> Plan:
     """The plan that repairs a cluster that is read-only because its database is full."""
-    inputs = await looking.look(context, remember_identity(context.identity))
+    observe = look if prove else looking.look  # otherwise only the alarm counts, not the quota
+    inputs = await observe(context, remember_identity(context.identity))
     plan = nospace_plan(inputs, keep, up_to, prove=prove)
     return plan if context.wanted.has_hosts else await with_v2_warning(plan, context)
 
@@ -50,6 +62,17 @@ async def with_v2_warning(plan: Plan, context: ClusterContext) -> Plan:
     return replace(plan, warnings=(*others, *await v2_left_out(context)))
 
 
+async def still_nearly_full(context: ClusterContext) -> LeftUnhealthy | None:
+    observed = await with_quotas(await ask(context.connection), context.wanted, context.connection)
+    fullest = fuller_than(NEARLY_FULL, observed)
+    if fullest is None:
+        return None
+    name, status = fullest
+    why, remedy = await explain_size(status, context.connection, is_frozen=False)
+    what = f"Writes work, but the database of {name} is still nearly full."
+    return LeftUnhealthy(what, why=why, remedy=remedy)
+
+
 def defragmentation(worth: Worth, only: frozenset[str]) -> Change:
     async def plan(context: ClusterContext) -> Plan:
         require_members(context, only)
@@ -59,4 +82,9 @@ def defragmentation(worth: Worth, only: frozenset[str]) -> Change:
 
 
 def nospace_recovery(keep: int) -> Change:
-    return Change("recover nospace", plan=partial(make_room, keep=keep), goal=Goal.KEEP_HEALTHY)
+    return Change(
+        "recover nospace",
+        plan=partial(make_room, keep=keep),
+        goal=Goal.KEEP_HEALTHY,
+        shortfall=still_nearly_full,
+    )

@@ -22,10 +22,9 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 @click.option("--sizes", is_flag=True, help="Show how much space each prefix takes.")
 @click.option(
     "--depth",
-    default=1,
-    show_default=True,
+    default=None,
     type=click.IntRange(1, 20),
-    help="How many parts of a key make up a prefix.",
+    help="How many parts of a key make up a prefix. By default, large prefixes are divided further than small ones.",
 )
 @click.option("--revision", "at", default=None, type=int, help="Show the keys as of this revision.")
 @click.option("--limit", default=None, type=click.IntRange(1), help="Maximum number of keys.")
@@ -37,7 +36,7 @@ def show(
     keys: bool,
     values: bool,
     sizes: bool,
-    depth: int,
+    depth: int | None,
     at: int | None,
     limit: int | None,
 ) -> None:

@@ -1,4 +1,4 @@
-"""Differences between two snapshots, and the sizes of prefixes in one."""
+"""Differences between two snapshots."""
 
 from __future__ import annotations
 
@@ -47,18 +47,6 @@ class TableDifference:
     def between(cls, before: Tables, after: Tables) -> TableDifference:
         one, other = frozenset(_words(before)), frozenset(_words(after))
         return cls(tuple(sorted(one - other)), tuple(sorted(other - one)))
-
-
-@dataclass(frozen=True, slots=True)
-class PrefixSize:
-    """The content below one prefix. Bytes are those of keys and values; `records` counts the
-    history too."""
-
-    prefix: bytes
-    keys: int
-    live_bytes: int
-    records: int
-    record_bytes: int
 
 
 def _words(tables: Tables) -> list[str]:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
+from etcdpilot.libs.prefixes import PrefixSize, PrefixTally, PrefixTree
 from etcdpilot.libs.snapshot.bbolt import BoltFile
-from etcdpilot.libs.snapshot.differences import PrefixSize
 from etcdpilot.libs.snapshot.mvcc import records
 from etcdpilot.libs.snapshot.records import is_tombstone, key_of
 
@@ -14,40 +15,47 @@ SEPARATOR = b"/"
 
 @dataclass(slots=True)
 class Tally:
-    keys: int = 0
+    """Of one key. `live_bytes`: its newest record, or 0 if it is deleted."""
+
     live_bytes: int = 0
     records: int = 0
     record_bytes: int = 0
 
 
 def sizes_by_prefix(
-    database: BoltFile, *, depth: int = 1, prefix: bytes = b""
+    database: BoltFile, *, depth: int | None = None, prefix: bytes = b""
 ) -> tuple[PrefixSize, ...]:
-    """The largest first. `depth` is how many parts between slashes make a group. Memory: about 150
-    bytes a key."""
+    """The largest first. `depth` is how many parts between slashes make a group; without it, large
+    groups are divided until they say something. Memory: about 200 bytes a key."""
+    if depth is None:
+        tree = PrefixTree()
+        for key, each in _tallies(database, prefix):
+            tree.add(key, each.live_bytes, each.records, each.record_bytes)
+        return tree.sizes()
+    groups: dict[bytes, PrefixTally] = {}
+    for key, each in _tallies(database, prefix):
+        name = group_of(key, depth)
+        own = PrefixTally(
+            key, int(each.live_bytes > 0), each.live_bytes, each.records, each.record_bytes
+        )
+        groups.setdefault(name, PrefixTally(name)).count(own)
+    sizes = (group.as_size() for group in groups.values())
+    return tuple(sorted(sizes, key=lambda size: (-size.record_bytes, size.prefix)))
+
+
+def _tallies(database: BoltFile, prefix: bytes) -> Iterator[tuple[bytes, Tally]]:
+    """In the order of the keys."""
     tallies: dict[bytes, Tally] = {}
-    live: dict[bytes, int] = {}  # a key and the bytes of its newest record
     for name, value in records(database):
         key = key_of(value)
         if not key or not key.startswith(prefix):
             # the empty key is left by a restore that bumped the revision; no client can read it
             continue
-        tally = tallies.setdefault(group_of(key, depth), Tally())
+        tally = tallies.get(key) or tallies.setdefault(key, Tally())
         tally.records += 1
         tally.record_bytes += len(value)
-        if is_tombstone(name):
-            live.pop(key, None)
-        else:
-            live[key] = len(value)
-    for key, size in live.items():
-        tally = tallies[group_of(key, depth)]
-        tally.keys += 1
-        tally.live_bytes += size
-    sizes = [
-        PrefixSize(group, t.keys, t.live_bytes, t.records, t.record_bytes)
-        for group, t in tallies.items()
-    ]
-    return tuple(sorted(sizes, key=lambda size: (-size.record_bytes, size.prefix)))
+        tally.live_bytes = 0 if is_tombstone(name) else len(value)
+    return ((key, tallies[key]) for key in sorted(tallies))
 
 
 def group_of(key: bytes, depth: int) -> bytes:

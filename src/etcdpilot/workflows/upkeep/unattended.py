@@ -175,6 +175,9 @@ def change_for(change: AutomaticChange) -> Change:
             async def plan(context: ClusterContext) -> Plan:
                 return await space.make_room(context, up_to=change.revision, prove=False)
 
+            return Change(
+                "apply", plan=plan, goal=Goal.KEEP_HEALTHY, shortfall=space.still_nearly_full
+            )
         case Action.LEARNERS:
             return remove_learner(change)
         case Action.REPLACE:
