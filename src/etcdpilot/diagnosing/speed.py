@@ -19,6 +19,7 @@ from etcdpilot.diagnosing.thresholds import (
     SLOW_ROUND_TRIP,
     SLOW_SYNC,
     SLOWER_THAN_BEST,
+    STALL,
 )
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command
@@ -36,17 +37,27 @@ def slow_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
         what = slowness(metrics)
         if not what:
             continue
-        suffers = metrics.heartbeat_failures > 0 and has_many_elections(metrics, evidence)
+        # Restarts, failures and planned transfers change the leader too. The disk can explain only
+        # as many elections as it had stalls.
+        stalls = stalls_of(metrics.wal_fsync)
+        elections = min(stalls, metrics.leader_changes - 1)
+        suffers = elections >= MANY_ELECTIONS and has_many_elections(metrics, evidence)
         yield Finding(
             "DISK-002",
             Severity.ERROR if suffers else Severity.WARNING,
             name,
             f"The disk is slow: {what}.",
-            f"It has caused elections: {metrics.leader_changes - 1} since the member started."
+            f"It may have caused {elections} elections: {stalls} WAL fsyncs took over a second since the member started."
             if suffers
             else "Every write waits for the disks. When they stall, the cluster elects a new leader.",
             "Give etcd an SSD of its own. Check what else writes to this disk: backups, containers, databases, logs.",
         )
+
+
+def stalls_of(times: Histogram) -> int:
+    return times.count - next(
+        (kept for bound, kept in times.buckets if bound >= STALL), times.count
+    )
 
 
 def slowness(metrics: MemberMetrics) -> str:
@@ -152,7 +163,8 @@ def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
         CLUSTER,
         f"The leader changed {found[name].leader_changes - 1} times in {time}, as {name} counted.",
         "During an election, etcd accepts no writes. Programs such as Patroni may fail over.",
-        "Slow disks, a slow network, and machines without enough processor time cause this. See the other findings.",
+        "Restarts, failures and planned moves of the leader count too. If they do not explain it, look for slow disks, "
+        "a slow network, and machines without enough processor time.",
     )
 
 

@@ -20,6 +20,7 @@ SLOW_ROUND_TRIP = 0.0512
 ENOUGH_SAMPLES = 200  # the slowest hundredth is meaningful only from so many on
 SLOWER_THAN_BEST = 4  # times that the leader's disk is slower than that of the best follower
 
+STALL = 1.0  # seconds: etcd's default election timeout
 MANY_ELECTIONS = 4
 ELECTIONS_PERIOD = timedelta(minutes=15)  # etcd's own alert: four elections within this time
 MANY_PENDING = 100  # proposals that wait; etcd refuses more from 5000 on
