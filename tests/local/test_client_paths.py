@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.clusterfile.edit import set_option
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
@@ -30,6 +31,7 @@ from etcdpilot.observing import consumers
 from etcdpilot.workflows.diagnose import diagnose_external_cluster
 from lab.base import cache_folder
 from tests.etcd_versions import every_line
+from tests.local.changing import Cluster
 from tests.local.commands import Folder
 from tests.local.fault_causes import PASSWORD, with_users
 from tests.local.raw_etcd import Binaries, Pki, RawCluster, binaries_of, free_ports
@@ -238,6 +240,40 @@ async def test_an_advertised_client_url_that_cannot_work_is_named(mistake, tmp_p
         assert found.severity is Severity.WARNING and wrong in found.what
         await restart(cluster, "--{}={}".format(*option_in(found.remedy)))
         assert finding(await diagnosed(cluster), "CLU-029") is None
+
+
+async def test_an_advertised_host_that_the_certificate_lacks_is_named_once(tmp_path):
+    async with lone(release(), tmp_path, tls=True) as cluster:
+        await ready(cluster)
+        used = cluster.endpoints[0]
+        other = used.replace(".0.1:", ".0.2:")
+        await restart(
+            cluster, f"--listen-client-urls={used},{other}", f"--advertise-client-urls={other}"
+        )
+        await ready(cluster)
+        naming = [each for each in (await diagnosed(cluster)).findings if "127.0.0.2" in each.what]
+        assert [each.rule for each in naming] == ["TLS-003"]
+
+
+def test_with_a_cluster_file_apply_corrects_the_peer_url_and_the_gateway(tmp_path):
+    cluster = Cluster.at(tmp_path)
+    try:
+        cluster.begin_with(1, "--etcd", str(release().etcd), "--no-tls")
+        cluster.file.write_text(
+            set_option(cluster.file.read_text(), "enable-grpc-gateway", "false")
+        )
+        cluster.run("apply", "--yes")
+        wrong = f"--peer-urls=http://127.0.0.1:{cluster.ports[1][1]}"
+        cluster.run("ctl", "--", "member", "update", cluster.rows()["etcd-0"]["id"], wrong)
+        found = doctor(cluster)
+        assert next(iter(found)) == "CLU-028"
+        assert found["CLU-028"]["commands"] == found["CONS-003"]["commands"]
+        option = option_in(found["CONS-003"]["remedy"])
+        cluster.file.write_text(set_option(cluster.file.read_text(), *option))
+        cluster.run(*found["CLU-028"]["commands"][0]["argv"][1:], "--yes")
+        assert not {"CLU-028", "CONS-003"} & doctor(cluster).keys()
+    finally:
+        cluster.close()
 
 
 async def test_an_outdated_peer_url_is_corrected_before_a_member_is_added(folder, tmp_path):

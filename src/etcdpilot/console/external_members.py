@@ -37,7 +37,7 @@ def moved_text(name: str, status: Status, steps: int) -> str:
         return ""
     url = ",".join(row.peer_urls)
     return (
-        f"The other members look for {name} at {url} now. Restart its etcd there, with these options:\n"
+        f"The other members look for {name} at {url} now. Unless it listens there already, restart it with:\n"
         f"    --initial-advertise-peer-urls={url}  --listen-peer-urls={url}\n"
         "Change its client URLs too, if they contain the old address."
     )

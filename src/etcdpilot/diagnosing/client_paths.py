@@ -238,9 +238,9 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
                 f"The member advertises {quoted(url)} to clients, but {obstacle.value}. It answers at {member.url}.",
                 "Clients that take their endpoints from the member list cannot use it, such as Patroni and "
                 "`etcdctl --cluster`.",
-                Remedy("Restart the member with the URLs of the cluster file:", Command("apply"))
+                Remedy("Give it the URLs of the cluster file:", Command("apply"))
                 if evidence.managed
-                else f"Set `advertise-client-urls: {member.url}` in the options of the member, and restart it.",
+                else correction(MemberUrl.parse(url), obstacle, member.url, listening),
             )
     if from_here:
         urls = "; ".join(url for each in from_here.values() for url in each)
@@ -256,11 +256,24 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def is_wrong(url: str, obstacle: Obstacle, used: str, listening: tuple[MemberUrl, ...]) -> bool:
-    """We reached the member at one of its own listeners, so nothing forwards in between."""
+    """A port is wrong only if its host is the member's own, and nothing forwards to the member."""
     if obstacle in (Obstacle.OTHER_SCHEME, Obstacle.NOT_IN_SANS):
         return True
-    is_direct = any(each in listening for each in urls_in(used))
-    return obstacle is Obstacle.REFUSED and is_direct and not set(urls_in(url)) & set(listening)
+    advertised, is_direct = MemberUrl.parse(url), bool(set(urls_in(used)) & set(listening))
+    at_its_host = [each for each in listening if each.host == advertised.host]
+    has_other_port = bool(at_its_host) and advertised not in at_its_host
+    return obstacle is Obstacle.REFUSED and is_direct and has_other_port
+
+
+def correction(
+    url: MemberUrl, obstacle: Obstacle, used: str, listening: tuple[MemberUrl, ...]
+) -> str:
+    """The host stays: the one that etcdpilot has used may work only from here."""
+    if obstacle is Obstacle.NOT_IN_SANS:
+        return f"Issue its server certificate again, with {quoted(url.host)} among the SANs."
+    at_its_host = (str(each) for each in listening if each.host == url.host)
+    right = used if obstacle is Obstacle.OTHER_SCHEME else next(at_its_host)
+    return f"Set `advertise-client-urls: {right}` in the options of the member, and restart it."
 
 
 RULES = (
