@@ -4,8 +4,6 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from tests.simulation.company import YEAR
-
 
 class Ending(NamedTuple):
     """`applies` gets the user, and the text of the failure."""
@@ -23,12 +21,6 @@ def printed(user, pattern):
 
 def lost_hosts(user):
     return [each for each in user.members if not user.world.machines[each["host"]].is_on]
-
-
-def has_expired_original_certificates(user, _):
-    variant = user.site.variant
-    is_late = user.world.seconds > YEAR.total_seconds()
-    return variant.origin == "adopted" and variant.tls == "own" and is_late
 
 
 def is_blocked_by_an_edit(user, _):
@@ -82,11 +74,6 @@ QUESTIONS = (
 
 # Dead ends that are known defects. Whoever repairs one deletes it here.
 EXCLUSIONS = (
-    Ending(
-        "adopted-certificates-expire",
-        "The certificates with which a cluster was adopted are neither watched nor renewed.",
-        has_expired_original_certificates,
-    ),
     Ending(
         "outdated-state",
         "A copy of the state directory from before a restore, a recovery or a CA rotation is not "

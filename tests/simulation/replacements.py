@@ -25,7 +25,7 @@ from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.survivors import LogEnd
-from etcdpilot.observing import clock, consumers, handshake, listeners
+from etcdpilot.observing import clock, consumers, handshake, listeners, own_machine
 from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting
 from etcdpilot.rendering import running
@@ -99,6 +99,7 @@ def of_etcdpilot(stage):
         ),
         consumers.files_here: lambda: iter(()),
         consumers.is_here: lambda host: False,
+        own_machine.find_own_etcds: lambda: (),
     }
 
 

@@ -135,6 +135,20 @@ def test_the_data_of_an_adopted_member_moves_only_once_its_service_has_a_guard(b
     assert user.world.leader.options["data-dir"] == "/srv/etcd0"
 
 
+@pytest.mark.parametrize("is_rebooted", [False, True])
+def test_after_the_certificates_of_an_adopted_cluster_expired_the_advice_heals_it(
+    begin, is_rebooted
+):
+    user = begin(origin="adopted")
+    user.world.pass_time(400 * 86400)
+    if is_rebooted:
+        fault(user, "reboot", 0)
+    assert user.type("upkeep run --only certificates").code == 1
+    settle(user)
+    assert why_unhealthy(user) == ""
+    assert user.type("pki status").code == 0
+
+
 def test_an_interrupted_restore_is_continued_although_an_earlier_one_is_complete(begin):
     user = begin()
     assert user.type("restore latest").code == 0

@@ -22,7 +22,6 @@ from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.health import Proof, ProofOf
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.spec.backups import BackupSpec
-from etcdpilot.model.spec.issuers import installed_issuer
 from etcdpilot.model.spec.notices import NotifySpec
 from etcdpilot.model.spec.upkeep_policy import (
     Action,
@@ -68,7 +67,6 @@ from etcdpilot.workflows.timers.installing import install_timer
 from etcdpilot.workflows.timers.jobs import upkeep_job
 from etcdpilot.workflows.timers.scheduling import Installed
 from etcdpilot.workflows.upkeep import repairs
-from etcdpilot.workflows.upkeep.maintenance import renew_certificates
 from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
 from tests.states import writing
 from tests.unit.clusters import cluster
@@ -288,12 +286,6 @@ def test_certificates_are_renewed_without_a_restart_while_a_member_is_down() -> 
     for each in plan.steps:
         simulated.do(each.step)
     assert not due_renewals_plan(simulated.inputs()).steps
-
-
-async def test_certificates_that_somebody_else_installs_are_not_reported_as_checked() -> None:
-    maintained = SimpleNamespace(wanted=cluster(tls={"issuer": installed_issuer()}))
-    result = await renew_certificates(maintained)  # type: ignore[arg-type]
-    assert "not issued by etcdpilot" in result.text
 
 
 # ---- the timer ----

@@ -194,6 +194,11 @@ def turned_away(way: Way, found: Handshake) -> HostFailed:
         f"{way.of} and {way.to} cannot connect to each other at {way.url}.",
         why=f"{way.of} reports: {found.outcome.value}{detail}.",
         remedy=Remedy(
+            "The cluster was not changed. Replace the certificates with which it was adopted, then run this again:",
+            Command("restart"),
+        )
+        if found.outcome is HandshakeOutcome.SAME_SUBJECT
+        else Remedy(
             "The cluster was not changed. Solve this and run this again. To see the certificates:",
             Command("pki status"),
         ),

@@ -35,6 +35,8 @@ KUBEADM = (
         "again. Replace\n`etcd.local` by `etcd.external`, with the URLs and paths that the manifests of kube-apiserver "
         "contain now:",
         Command.shell("kubectl -n kube-system edit configmap kubeadm-config"),
+        "Then kubeadm no longer renews the client certificates of kube-apiserver. Let etcdpilot do it:",
+        Command("upkeep install"),
     )
     + "\n"
 )

@@ -43,6 +43,7 @@ from etcdpilot.observing.host_certificates import (
 )
 from etcdpilot.observing.member_hosts import Hosts, look_at_hosts
 from etcdpilot.observing.members import ask, membership
+from etcdpilot.observing.served_certificates import PORTS
 from etcdpilot.observing.used_certificates import Seen, used_rows, with_remedy
 from etcdpilot.pki.remedies import APPLY, RENEW, RESCUE, issue_again
 from etcdpilot.rendering.certificate_files import certificate_files, client_authority
@@ -51,6 +52,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA
 
 CONTROLLER = "controller"
+Shown = dict[tuple[str, str], CertificateFacts]  # by member and purpose
 BESIDE = "also trusted during the rotation"
 
 
@@ -72,13 +74,16 @@ async def look_at_certificates(
         look_at_listeners(wanted, connection, trusted),
         asyncio.gather(*map(of_listed_consumer, consumers)),
     )
-    inputs = CertificateInput(wanted, state, recorded, now, shown)
+    fingerprints = {place: facts.fingerprint for place, facts in shown.items()}
+    inputs = CertificateInput(wanted, state, recorded, now, fingerprints)
     seen: list[Seen] = [*controller_rows(inputs)]
     for name, host in looked:
         if isinstance(host, Known):
             seen += host_rows(wanted.member(name), host.value, inputs)
         else:
             seen.append((name, host.why))
+        if isinstance(host, Unknown) or isinstance(host.value.original, Unknown):
+            seen += shown_rows(name, shown, inputs)
     for consumer, file in zip(consumers, of_consumers, strict=True):
         seen += listed_consumer_rows(consumer, file, inputs)
     if wanted.encrypted:
@@ -86,6 +91,18 @@ async def look_at_certificates(
     report = CertificateReport.of(wanted.name, now, seen)
     rows = await with_working_remedies(report.rows, looked, connection, inputs)
     return replace(report, rows=with_ages(rows), rotation=recorded.rotation)
+
+
+def shown_rows(member: str, shown: Shown, inputs: CertificateInput) -> Iterator[CertificateRow]:
+    """For a member whose files cannot be read."""
+    from etcdpilot.pki.checks import CertificateContext, lifetime
+
+    for purpose, port in PORTS.items():
+        if facts := shown.get((member, purpose.value)):
+            use = CertificateContext(f"{member} {port}", inputs.issuer)
+            row = CertificateRow(member, port, purpose.value, "the listener", facts, shown=True)
+            findings = tuple(lifetime(facts, use, inputs.now))
+            yield replace(row, findings=findings, title=f"The certificate of its {port}")
 
 
 def listed_consumer_rows(
@@ -289,8 +306,8 @@ def client_findings(
 
 async def look_at_listeners(
     wanted: ClusterSpec, connection: ClusterConnection, trusted: bytes
-) -> dict[tuple[str, str], str]:
-    """The fingerprint that each listener shows to a client without a certificate. Listeners that
+) -> Shown:
+    """What each listener shows to a client without a certificate. Listeners that
     cannot be reached are left out."""
     from etcdpilot.pki.reading import read_certificate
 
@@ -310,7 +327,7 @@ async def look_at_listeners(
         await asyncio.gather(*(shake_hands(each) for each in targets.values()))
     )
     return {
-        place: read_certificate(answer.chain[0]).fingerprint
+        place: read_certificate(answer.chain[0])
         for place, answer in zip(targets, met, strict=True)
         if answer.chain
     }

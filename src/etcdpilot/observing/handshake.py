@@ -20,6 +20,7 @@ from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
 from etcdpilot.observing.tls_session import Closed, TcpConnection, TlsSession
 
 ANSWER_BYTES = 4096
+SELF_SIGNED = 18  # X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
 ALERT_RECORD = b"\x15\x03"
 # A part of the answer of Go's HTTPS servers to plain HTTP.
 NOT_A_TLS_CLIENT = b"to an HTTPS server"
@@ -124,12 +125,23 @@ async def _speak_tls(target: HandshakeTarget, context: ssl.SSLContext, now: date
             await session.settle()
             answer = await session.ask(target.request, ANSWER_BYTES)
         except ssl.SSLCertVerificationError as error:
-            outcome = _judged(error)
-            return Handshake(target.url, outcome, error.verify_message, await served_chain(target))
+            outcome, chain = _judged(error), await served_chain(target)
+            if error.verify_code == SELF_SIGNED and _is_signed_by_trusted(chain, target):
+                outcome = HandshakeOutcome.SAME_SUBJECT
+            return Handshake(target.url, outcome, error.verify_message, chain)
         except (ssl.SSLError, Closed, ConnectionResetError, BrokenPipeError) as error:
             return await _turned_away(target, session, error, now)
     outcome = HandshakeOutcome.ACCEPTED if answer else HandshakeOutcome.CLOSED
     return Handshake(target.url, outcome, "", session.chain, session.protocol)
+
+
+def _is_signed_by_trusted(served: tuple[bytes, ...], target: HandshakeTarget) -> bool:
+    from etcdpilot.pki.reading import chain
+
+    try:
+        return bool(served and chain(b"".join(served), target.trusted))
+    except SpecError:
+        return False
 
 
 def _judged(error: ssl.SSLCertVerificationError) -> HandshakeOutcome:

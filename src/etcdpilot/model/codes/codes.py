@@ -233,7 +233,10 @@ FINDINGS: dict[str, Explanation] = {
         "healthy until its next restart.",
         "Run "
         + Command("pki renew")
-        + ". It restarts no member. If a certificate is not valid yet, check the clocks of the hosts.",
+        + ". It restarts no member. If members do not answer any more: "
+        + Command("pki rescue")
+        + ". kubeadm renews its own files, with `kubeadm certs renew`. If a certificate is not valid yet, "
+        "check the clocks of the hosts.",
     ),
     "TLS-002": Explanation(
         "The certificate authority has expired or expires soon",

@@ -12,6 +12,7 @@ class HandshakeOutcome(Enum):
 
     ACCEPTED = "accepted"
     WRONG_AUTHORITY = "its certificate was signed by another CA"
+    SAME_SUBJECT = "its certificate has the same subject as its CA, and looks self-signed (TLS-014)"
     NAME_MISMATCH = "its certificate does not cover the address"
     EXPIRED = "its certificate has expired"
     NOT_YET_VALID = "its certificate is not valid yet"

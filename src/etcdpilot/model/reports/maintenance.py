@@ -7,6 +7,7 @@ from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.findings import Finding
 
 
 class Task(Enum):
@@ -37,6 +38,11 @@ class Trouble:
     what: str
     why: Advice = ""
     remedy: Advice = ""
+
+    @classmethod
+    def of(cls, finding: Finding) -> Trouble:
+        key, what = f"{finding.rule} {finding.where}", f"{finding.where}: {finding.what}"
+        return cls(key, what, finding.why, finding.remedy)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +88,8 @@ class UpkeepRecord:
         there once."""
         order = list(Task)
         tasks = sorted(self.tasks, key=lambda each: order.index(each.result.task))
-        found = [trouble for each in tasks for trouble in each.result.troubles]
+        every = (trouble for each in tasks for trouble in each.result.troubles)
+        found = {(each.key, each.what): each for each in every}.values()
         return tuple(
             each
             for each in found

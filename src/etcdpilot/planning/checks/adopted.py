@@ -9,11 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.knowledge import Absent
+from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.platforms.belonging import has_adopted_data
@@ -61,15 +63,57 @@ def comparable(wanted: ClusterSpec, options: Mapping[str, str]) -> dict[str, str
 CERTIFICATES = frozenset(name for name in OF_ETCDPILOT if name.endswith("-file"))
 
 
+def expired_originals(inputs: PlanningInput, *purposes: Purpose) -> tuple[str, ...]:
+    """The members that still use a certificate with which they were adopted, although it has
+    expired."""
+    return tuple(
+        name
+        for name, host in inputs.observed.reachable.items()
+        if isinstance(host.original, Known)
+        and any(
+            file.purpose in purposes and file.has_expired(inputs.now)
+            for file in host.original.value
+        )
+    )
+
+
+def expired_peer_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """A member that restarts or joins could not connect to such peers, also with a new certificate
+    of its own. They may leave, and one may restart if it is the only one."""
+    expired = expired_originals(inputs, Purpose.PEER) if inputs.wanted.issues_certificates else ()
+    for step in steps:
+        if Trait.MEETS_PEERS_AGAIN not in step.traits:
+            continue
+        done = (step.member,) if isinstance(step, RemoveMember) else step.hosts
+        expired = tuple(name for name in expired if name not in done)
+        if expired and not isinstance(step, RemoveMember):
+            yield Refusal(
+                f"Cannot {step.title}: the peer certificates of {listed(expired)} have expired.",
+                "Connected members stay connected, but a member that restarts or joins could not connect to them.",
+                renewing_originals(inputs, expired),
+                "I12",
+            )
+            return
+
+
+def renewing_originals(inputs: PlanningInput, names: tuple[str, ...]) -> Remedy:
+    if any(inputs.wanted.member(name).is_static_pod for name in names):
+        return Remedy("Let kubeadm renew their certificates. To see how:", Command("pki status"))
+    return Remedy("Restart them together with new certificates:", Command("pki rescue"))
+
+
 def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
     """The kubelet starts such members, and would undo every change. They can only leave."""
     pods = {each.name for each in inputs.wanted.members if each.is_static_pod}
     for step in steps:
         changed = pods & set(step.hosts)
         if changed and step.traits & (Trait.INSTALLS | Trait.RESTARTS):
+            expired = expired_originals(inputs, Purpose.SERVER, Purpose.PEER)
             yield Refusal(
                 f"{listed(tuple(sorted(changed)))} cannot be changed by etcdpilot.",
                 "The kubelet starts this member as a static pod.",
-                Remedy("Move the cluster to other hosts:", Command("migrate --to HOST …")),
+                renewing_originals(inputs, expired)
+                if pods.intersection(expired)
+                else Remedy("Move the cluster to other hosts:", Command("migrate --to HOST …")),
             )
             return

@@ -21,6 +21,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.planning.checks.adopted import expired_peer_refusals
 from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
 from etcdpilot.planning.checks.files import with_files, without
 from etcdpilot.rendering.running import options_in_force
@@ -111,6 +112,7 @@ def expiry_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Re
     Certificates of members that leave are not renewed.
     """
     steps = tuple(steps)
+    yield from expired_peer_refusals(inputs, steps)
     leaving = {step.member for step in steps if isinstance(step, RemoveMember)}
     written: set[tuple[str, str]] = set()
     gone: set[str] = set()

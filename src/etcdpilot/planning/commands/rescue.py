@@ -11,6 +11,7 @@ from itertools import takewhile
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import AuthorityBundle, Files
 from etcdpilot.model.state.observation import Observation
@@ -18,7 +19,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.model.steps.steps import InstallBinaries, StartMembers, Step, StopMembers, WriteFiles
-from etcdpilot.planning.checks.adopted import is_untouched
+from etcdpilot.planning.checks.adopted import expired_originals, is_untouched
 from etcdpilot.planning.checks.certificates import authority_names, operator_due
 from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_warnings
 from etcdpilot.planning.checks.files import all_changes
@@ -115,7 +116,9 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
     silent = tuple(
         name
         for name in observed.reachable
-        if name in wanted.names and name not in lost and not answers(name, observed)
+        if name in wanted.names
+        and name not in lost
+        and (name in stopping or not answers(name, observed))
     )
     if silent:
         yield StartMembers(silent)
@@ -138,7 +141,20 @@ def every_file(inputs: PlanningInput) -> Files:
 
 
 def files_due(inputs: PlanningInput) -> Files:
-    return all_changes(inputs, every_file(inputs))
+    """While there is a quorum, adopted members with valid certificates go on running."""
+    files, hosts = all_changes(inputs, every_file(inputs)), inputs.observed.reachable
+    if not inputs.observed.membership.quorum.holds or is_under_way(inputs.recorded):
+        return files
+    names = expired_adopted(inputs) or [
+        name for name in files if not is_untouched(inputs.wanted, hosts[name])
+    ]
+    return {name: files[name] for name in names if name in files}
+
+
+def expired_adopted(inputs: PlanningInput) -> tuple[str, ...]:
+    """Their original certificates cannot be renewed without a restart, also if they have a
+    quorum."""
+    return expired_originals(inputs, Purpose.SERVER, Purpose.PEER)
 
 
 def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Refusal]:
@@ -162,7 +178,8 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
         return
     yield from too_few_hosts(wanted, observed)
     under_way = is_under_way(recorded)
-    if observed.membership.quorum.holds and not under_way and (files_due(inputs) or new_authority):
+    can_renew = bool(files_due(inputs)) and not expired_adopted(inputs)
+    if observed.membership.quorum.holds and not under_way and (can_renew or new_authority):
         yield Refusal(
             f"{wanted.name} is running, and a rescue would stop all members.",
             f"{observed.membership.quorum.answering} of {observed.membership.quorum.voters} voters answer.",

@@ -21,6 +21,7 @@ from etcdpilot.planning.commands.maintenance import due_tasks, intervals
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run
+from etcdpilot.workflows.upkeep.expiry import certificates_result
 from etcdpilot.workflows.upkeep.notifying import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
 from etcdpilot.workflows.upkeep.unattended import (
@@ -96,17 +97,30 @@ async def change(cluster: MaintainedCluster, action: Action) -> tuple[ChangeOutc
 
 
 async def renew_certificates(cluster: MaintainedCluster) -> TaskResult:
-    """Those of members, of etcdpilot, and of clients whose files are on this machine."""
+    """Then it checks all certificates, also those that others have issued."""
+    from etcdpilot.workflows.certificates import report
+
+    began = cluster.clock.now()
+    renewed = await renew_own_certificates(cluster)
+    async with cluster.opened() as context:
+        return certificates_result(cluster.wanted, await report(context), renewed, began)
+
+
+async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
+    """Those of members, of etcdpilot, of consumers, and of clients whose files are on this machine.
+    Returns what was done."""
     wanted, renewed = cluster.wanted, []
-    if not wanted.has_hosts or not wanted.issues_certificates:
-        return done(Task.CERTIFICATES, "this cluster's certificates are not issued by etcdpilot")
+    # With `mode: off`, members use certificates until all of them have changed to http.
+    may_have_some = wanted.encrypted or bool(StateFolder(cluster.root).authorities())
+    if not (wanted.has_hosts and wanted.tls.issuer.issues_here and may_have_some):
+        return []
     for _ in range(2):
         outcome, steps = await change(cluster, Action.CERTIFICATES)
         renewed += steps
         # With an expired certificate, etcdpilot could not see the members the first time.
         if not any(isinstance(each.step, IssueOperatorCertificate) for each in outcome.last.steps):
             break
-    return done(Task.CERTIFICATES, "; ".join(dict.fromkeys(renewed)) or "none is about to expire")
+    return renewed
 
 
 async def back_up(cluster: MaintainedCluster) -> TaskResult:
@@ -176,10 +190,7 @@ async def diagnose(cluster: MaintainedCluster) -> TaskResult:
     """Errors and critical findings need a person."""
     found = (await cluster.diagnose()).findings
     bad = [each for each in found if each.severity.is_bad]
-    troubles = tuple(
-        Trouble(f"{each.rule} {each.where}", f"{each.where}: {each.what}", each.why, each.remedy)
-        for each in bad
-    )
+    troubles = tuple(map(Trouble.of, bad))
     if troubles:
         text = f"found {listed(tuple(dict.fromkeys(each.rule for each in bad)))}"
         return TaskResult(Task.DOCTOR, Outcome.FAILED, text, troubles)
