@@ -107,6 +107,17 @@ def test_new_members_run_as_their_own_user_although_the_adopted_ones_run_as_root
     assert [member.service.user for member in members] == ["root", "etcd"]
 
 
+def test_adopt_says_that_a_release_is_not_supported(monkeypatch: pytest.MonkeyPatch) -> None:
+    text = adopted_file(AdoptedCluster("prod", "c1", "3.2.21", (recorded(LAYOUTS[0]),)))
+
+    async def describe(asked):
+        return text
+
+    monkeypatch.setattr("etcdpilot.workflows.adopting.describe", describe)
+    ended = CliRunner().invoke(main, ["adopt", "10.77.0.11"])
+    assert ended.stdout == text and "older than 3.4" in ended.stderr
+
+
 def test_every_layout_of_other_tools_is_tested() -> None:
     assert len(LAYOUTS) == 9
 

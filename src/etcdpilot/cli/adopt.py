@@ -36,7 +36,13 @@ def adopt(
     is changed on them. Each member keeps its unit and its etcd binary until a change restarts the
     member. Its options stay the same.
     """
+    from etcdpilot.clusterfile.load import load
+    from etcdpilot.model.etcd.releases import warnings_when_building
     from etcdpilot.workflows.adopting import AdoptionOptions, describe
 
     asked = AdoptionOptions(hosts, name, identity, accept_new_host_keys, ca_key)
-    click.echo(asyncio.run(describe(asked)), nl=False)
+    text = asyncio.run(describe(asked))
+    click.echo(text, nl=False)
+    release = load(text).spec.version
+    for warning in warnings_when_building(release) if release else ():
+        click.echo(f"! {warning}", err=True)
