@@ -40,7 +40,7 @@ async def name_expiry(error: Unavailable, connection: ClusterConnection) -> bool
     """Whether the dates of certificates explain the error. It then says so."""
     findings = [*filter(is_blocking, (await report_of_endpoints(connection)).findings)]
     if findings:
-        error.what = "No member can be used, because certificates are not valid now."
+        error.what = "No member answers, and certificates are not valid now."
         error.why = "\n".join(f"{each.where}: {each.what}" for each in findings)
         error.advice = Remedy(findings[0].remedy)
     return bool(findings)
