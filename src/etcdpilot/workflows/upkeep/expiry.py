@@ -17,6 +17,7 @@ from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Troub
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.checks.certificates import is_running_out
+from etcdpilot.planning.checks.lifetimes import TOLERANCE
 
 
 def certificates_result(
@@ -24,7 +25,9 @@ def certificates_result(
 ) -> TaskResult:
     """It fails for each certificate that is about to expire and was not renewed. A CA that has
     months left, and a certificate that was handed to a client, are only mentioned."""
-    rows = tuple(row for row in report.rows if was_due(row, began))
+    rows = tuple(
+        row for row in report.rows if was_due(row, began) and not (renewed and is_new(row, began))
+    )
     ending = [each for each in replace(report, rows=rows).findings if is_of_expiry(each)]
     troubles = [Trouble.of(each) for each in ending if needs_person(each)]
     troubles += unreached_consumers(wanted, report)
@@ -46,6 +49,14 @@ def was_due(row: CertificateRow, began: datetime) -> bool:
     """A short-lived certificate can become due during the task. The next run renews it."""
     facts = row.facts
     return facts is None or facts.is_ca or began < facts.not_before or is_running_out(facts, began)
+
+
+def is_new(row: CertificateRow, began: datetime) -> bool:
+    """Whether this run has issued it. With a lifetime of minutes, it is due again at once, because
+    its validity begins before it is issued."""
+    if row.facts is None or row.facts.is_ca:
+        return False
+    return began.replace(microsecond=0) - TOLERANCE <= row.facts.not_before <= began
 
 
 def needs_person(finding: Finding) -> bool:
