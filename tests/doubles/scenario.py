@@ -94,7 +94,7 @@ class Scenario:
             case "all-end", [] if isinstance(self.cluster, SimulatedTlsCluster):
                 self.cluster.all_end()
             case "status", []:
-                return [str(self.cluster.membership_now())]
+                return [str(self.cluster.observation().membership)]
             case _:
                 self.cause_event(verb, words)
         return []

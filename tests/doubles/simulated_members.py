@@ -20,7 +20,7 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.observing.members import SILENT, membership
+from etcdpilot.observing.members import SILENT, first_inquiry, membership
 from etcdpilot.platforms.member_files import all_files
 from etcdpilot.workflows.looking import listed_member_ids
 from tests.doubles.simulated_host import SimulatedHost, environment_of
@@ -130,7 +130,8 @@ class SimulatedMembers(Simulation):
             for member in (*self.wanted.members, *self.wanted.former)
         )
         etcd = self.etcd_observation()
-        states = membership(self.roster, etcd, self.recorded)
+        inquiry = first_inquiry(self.roster, etcd, self.recorded, hosts)
+        states = membership(self.roster, etcd, self.recorded, inquiry)
         return Observation(hosts, etcd, states, users=Known(self.users))
 
     def membership_now(self) -> Membership:

@@ -49,6 +49,9 @@ MEMBER = {
     "applied_index": NUMBER,
     "certificate_expires": TEXT,
     "errors": LIST,
+    "is_learner": bool,
+    "works": bool,
+    "note": TEXT,
 }
 
 
@@ -145,7 +148,7 @@ def test_status_also_lists_a_suspended_member(folder: Folder, cluster: LocalClus
     cluster.pause(paused)
     found = cluster.status()
     states = {row.name: row.state for row in found.members}
-    assert states.pop(paused) == "down" and set(states.values()) == {"voting"}
+    assert states.pop(paused) == "unreachable" and set(states.values()) == {"voting"}
     assert not found.healthy and found.quorum.tolerance == 0
 
 

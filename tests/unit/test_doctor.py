@@ -34,6 +34,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, Liveness
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.status import Backups, MissingSchedule
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
+from etcdpilot.model.state.entrances import Entrance, EntranceKind
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.state.returned import ReturnedMember
@@ -527,6 +528,11 @@ FAULTS: dict[str, Fault] = {
         ),
         "CONS-006",
         "m1",
+    ),
+    "the endpoint is a load balancer": (
+        cluster_evidence(entrances=(Entrance("lb", "https://lb:2379", EntranceKind.BALANCER, ()),)),
+        "CLU-030",
+        "cluster",
     ),
     "a user who may see nothing": (
         cluster_evidence(

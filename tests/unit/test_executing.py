@@ -220,9 +220,9 @@ async def test_a_member_that_a_restore_has_left_out_can_be_replaced(
     )
 
     async def status(site: ClusterContext) -> Status:
-        return status_of(
-            roster, observed, Membership.of(a=MemberState.VOTING), {}, RecordedState("", "", ())
-        )
+        found = status_of(roster, observed, None, {}, RecordedState("", "", ()))
+        rows = (replace(x, state="voting") if x.name == "a" else x for x in found.members)
+        return replace(found, members=tuple(rows))
 
     monkeypatch.setattr("etcdpilot.workflows.members.status_of_cluster", status)
     edit = members.replace("b", "10.0.0.9", frozenset()).edit

@@ -241,7 +241,7 @@ def test_an_alarm_and_its_remedy_are_exported() -> None:
 
 
 def test_a_finding_has_the_title_of_its_code() -> None:
-    assert 'title="A member is down"' in exported(cluster_evidence(dead_member(2)))
+    assert 'title="A member is down or unreachable"' in exported(cluster_evidence(dead_member(2)))
 
 
 def test_unknown_values_are_not_exported() -> None:

@@ -28,7 +28,7 @@ from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import StartMembers
-from etcdpilot.observing.members import SILENT, membership
+from etcdpilot.observing.members import SILENT
 from etcdpilot.observing.status import status_of
 from tests.doubles.simulated_members import simulated_status
 from tests.unit.clusters import cluster
@@ -41,7 +41,7 @@ def errors_of(entry: MemberEntry) -> tuple[str, ...]:
     observed = EtcdObservation(
         Known((entry,)), (("etcd-0", Unknown("it does not accept connections")),)
     )
-    status = status_of(ROSTER, observed, membership(ROSTER, observed, MEMORY), {}, MEMORY)
+    status = status_of(ROSTER, observed, None, {}, MEMORY)
     return status.members[-1].errors
 
 
@@ -60,7 +60,7 @@ def test_a_member_with_an_unsafe_name_is_shown_by_its_id() -> None:
 
 def test_control_characters_in_the_version_of_a_member_are_not_printed() -> None:
     observed = EtcdObservation(Known(()), ())
-    status = status_of(ROSTER, observed, membership(ROSTER, observed, MEMORY), {}, MEMORY)
+    status = status_of(ROSTER, observed, None, {}, MEMORY)
     assert "\x1b[2J" not in summary(replace(status, version="3.5\x1b[2J"))
 
 
@@ -130,7 +130,7 @@ def test_status_names_the_command_for_a_member_that_is_down() -> None:
     observed = EtcdObservation(
         Known(entries), (("etcd-0", Unknown("it does not accept connections")),)
     )
-    found = status_of(ROSTER, observed, membership(ROSTER, observed, MEMORY), {}, MEMORY)
+    found = status_of(ROSTER, observed, None, {}, MEMORY)
     without_quorum = Remedy(*suggested_commands(found, cluster()))
     with_quorum = Remedy(*suggested_commands(replace(found, quorum=Quorum(3, 2)), cluster()))
     assert (
@@ -145,7 +145,7 @@ def test_status_names_the_command_for_a_member_that_is_down() -> None:
 
 def test_status_says_only_how_to_build_a_cluster_that_does_not_exist() -> None:
     observed = EtcdObservation(SILENT, (("etcd-0", SILENT),))
-    found = status_of(ROSTER, observed, membership(ROSTER, observed, MEMORY), {}, MEMORY)
+    found = status_of(ROSTER, observed, None, {}, MEMORY)
     found = replace(
         found,
         backups=Backups(
@@ -159,7 +159,7 @@ def test_status_says_only_how_to_build_a_cluster_that_does_not_exist() -> None:
 
 def test_status_does_not_report_a_dead_member_twice() -> None:
     observed = EtcdObservation(SILENT, (("etcd-0", SILENT),))
-    found = status_of(ROSTER, observed, membership(ROSTER, observed, MEMORY), {}, MEMORY)
+    found = status_of(ROSTER, observed, None, {}, MEMORY)
     worst = Finding("CLU-004", Severity.ERROR, "etcd-0", "The member is down.", "", "")
     assert "is down" not in worst_text(replace(found, worst=worst))
     assert "is down" in worst_text(replace(found, worst=replace(worst, where="dev")))

@@ -20,7 +20,7 @@ from etcdpilot.observing.members import DECIDING_SECONDS, ask
 PREFIX = "/etcdpilot/health/"
 LEASE_SECONDS = 30
 PROOF_SECONDS = 3.0
-READ, WRITE = "a read", "a write"
+READ, WRITE = ProofOf.READ, "a write"
 SAME_CLUSTER = "all members in the same cluster"
 
 
@@ -108,13 +108,19 @@ def why_failed(error: ClusterFailed) -> Advice:
     )
 
 
+def is_shared(name: str, connection: ClusterConnection) -> bool:
+    """Whether it is a load balancer or a proxy: those are called by their URL."""
+    endpoint = connection.endpoints[name]
+    return endpoint.is_entrance and name == str(endpoint)
+
+
 async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -> Proof:
     members = {
         name: AnsweringMember(connection.client().at(connection.endpoints[name]), status.value)
         for name, status in observed.statuses
-        if isinstance(status, Known)
+        if isinstance(status, Known) and not is_shared(name, connection)
     }
-    if len(members) == 1:
+    if len(members) <= 1:
         return Proof(ProofOf.SAME_DATA, "", True)
     is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in observed.alarms)
     digests = await digests_of(members, Effort.COMPLETE, writes_are_refused=is_corrupt)

@@ -35,7 +35,9 @@ async def choose_source(connection: ClusterConnection) -> str:
         raise ClusterFailed(
             "No member answers, so no snapshot can be taken.",
             why=whys,
-            remedy=Remedy("Start the members:", Command("up")),
+            remedy=Remedy("To see why members that run do not answer:", Command("status"))
+            if await connection.listening()
+            else Remedy("Start the members:", Command("up")),
         )
     if len({status.cluster_id for status in candidates.values()}) > 1:
         raise Refused(

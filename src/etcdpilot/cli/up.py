@@ -232,7 +232,7 @@ def what_next(chosen: SelectedCluster, outcome: ChangeOutcome) -> str:
     if outcome.remaining is not None and outcome.remaining.steps:
         return f"The cluster file contains more changes. To see them and carry them out:  {as_called(Command('apply'))}"
     rows = outcome.status.members if outcome.status is not None else ()
-    if down := [row.name for row in rows if row.state == "down"]:
+    if down := [row.name for row in rows if row.state in ("down", "unreachable")]:
         return (
             f"{listed(tuple(down))} could not be started. To see why:  {as_called(Command('plan'))}"
         )

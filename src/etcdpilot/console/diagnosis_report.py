@@ -135,10 +135,10 @@ def origin(evidence: ClusterEvidence) -> str:
 
 def cells(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, ...]:
     if not isinstance(member.status, Known):
-        return (member.name, standing(member, evidence).value, "", "", "", "", member.url)
+        return (member.name, standing(member, evidence).word, "", "", "", "", member.url)
     status = member.status.value
-    state = "leader" if status.is_leader else standing(member, evidence).value
-    if member.entry is None:
+    state = "leader" if status.is_leader else standing(member, evidence).word
+    if member.entry is None and not member.is_indirect:
         state = f"not a member of this {CLUSTER}"
     return (
         member.name,

@@ -11,6 +11,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.advice import selection, shown
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy, remedy_fields, rendered
 from etcdpilot.model.codec import encode
 from etcdpilot.model.selection import Selection
@@ -22,6 +23,7 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.health import Health
     from etcdpilot.model.reports.status import Backups, MemberRow, Status
+    from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.membership import Quorum
     from etcdpilot.model.steps.steps import Step
 
@@ -46,6 +48,7 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
             "tolerance": status.quorum.tolerance,
             "version": status.version,
             "alarms": list(status.alarms),
+            "entrances": [entrance_document(each) for each in status.entrances],
         },
         "members": [member_document(row) for row in status.members],
         "worst": finding_document(status.worst, cluster) if status.worst else None,
@@ -86,11 +89,24 @@ def member_document(row: MemberRow) -> dict[str, Any]:
 
 
 def quorum_document(quorum: Quorum) -> dict[str, Any]:
-    return fields_of(quorum, "voters", "answering", "needed", "holds")
+    names = ("voters", "answering", "needed", "holds", "hidden", "leaderless", "is_listed")
+    return fields_of(quorum, *names)
+
+
+def entrance_document(entrance: Entrance) -> dict[str, Any]:
+    return {
+        **fields_of(entrance, "url", "hides_members"),
+        "kind": entrance.kind.value,
+        "member_ids": [as_hex(each.status.member_id) for each in entrance.sightings],
+    }
 
 
 def health_document(health: Health) -> dict[str, Any]:
-    return {"healthy": health.healthy, "proofs": [asdict(proof) for proof in health.proofs]}
+    return {
+        "healthy": health.healthy,
+        "proofs": [asdict(proof) for proof in health.proofs],
+        "unchecked": list(health.unchecked),
+    }
 
 
 def plan_document(plan: Plan, cluster: Selection | None = None) -> dict[str, Any]:
@@ -125,7 +141,7 @@ def name_of(value: Step | Event) -> str:
 
 def membership_document(membership: Membership) -> dict[str, Any]:
     return {
-        "members": {name: state.value for name, state in membership.states},
+        "members": {name: membership.word_for(name) for name, _ in membership.states},
         "quorum": quorum_document(membership.quorum),
         "tolerance": membership.quorum.tolerance,
     }

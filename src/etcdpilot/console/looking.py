@@ -43,7 +43,7 @@ async def look_at_status(
         return await status_of_external_cluster(chosen.config(), chosen.name)
     async with opening.open_cluster(chosen.wanted, chosen.state) as context:
         external.log_in(context.connection)
-        return await status_of_cluster(context)
+        return await status_of_cluster(context, with_hosts=True)
 
 
 async def look_at_health(

@@ -30,7 +30,7 @@ from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
 from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.steps import FreeHosts, Step, WriteFiles
 from etcdpilot.model.units import plural, size
 
@@ -45,12 +45,10 @@ def plan_text(plan: Plan, *, details: bool = False) -> str:
     """
     lines = warning_lines(plan)
     if plan.changes_nothing:
-        down = tuple(name for name, state in plan.start.states if state is MemberState.DOWN)
-        text = (
-            f"No step is possible now, because {clean(listed(down))} cannot be started."
-            if down
-            else ""
-        )
+        unusable = plan.start.unusable
+        down = tuple(name for name, each in unusable.items() if each.is_gone)
+        why = f"{listed(down)} cannot be started" if down else described(unusable)
+        text = f"No step is possible now, because {clean(why)}." if unusable else ""
         return "\n".join(
             [*lines, text or f"Nothing to do: {plan.cluster} matches its cluster file."]
         )

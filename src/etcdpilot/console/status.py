@@ -5,6 +5,7 @@ from __future__ import annotations
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing import returned
+from etcdpilot.diagnosing.cluster_state import CLUSTER, lost_data_finding
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.reports.health import Health
@@ -13,13 +14,20 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.state.membership import MemberState, Quorum
+from etcdpilot.model.state.standing import Standing
 from etcdpilot.model.units import briefly, size
 
 
 def quorum_text(quorum: Quorum) -> str:
     if quorum.voters == 0:
         return "no cluster yet"
-    answering = f"{quorum.answering} of {quorum.voters} voters answer"
+    if not quorum.is_listed:
+        return f"it has {'a' if quorum.holds else 'no'} quorum; a proxy hides the member list"
+    answering = quorum.counted
+    if quorum.answering + quorum.leaderless >= quorum.needed and not quorum.holds:
+        return f"{answering}: no quorum"
+    if quorum.unseen and quorum.holds:
+        return f"{answering}: it has a quorum"
     if not quorum.holds:
         return f"{answering}, {quorum.needed} are needed: no quorum"
     if quorum.tolerance > 1:
@@ -27,16 +35,8 @@ def quorum_text(quorum: Quorum) -> str:
     return f"{answering}, {quorum.tolerance or 'no'} failure is tolerated"
 
 
-def is_missing(status: Status) -> bool:
-    """Whether no cluster is known, and nothing listens at its addresses."""
-    from etcdpilot.observing.members import SILENT
-
-    answers = status.observed.statuses if status.observed else ()
-    return status.quorum.voters == 0 and all(answer == SILENT for _, answer in answers)
-
-
 def status_text(status: Status) -> str:
-    if is_missing(status):
+    if status.is_missing:
         return marked(
             False, Remedy(f"{clean(status.name)} does not exist. To build it:", Command("apply"))
         )
@@ -48,6 +48,10 @@ def status_text(status: Status) -> str:
         for row in status.members
         for error in row.errors
     ]
+    lines += [
+        wrapped("  ", f"{clean(row.name)}: {clean(row.note)}") for row in status.members if row.note
+    ]
+    lines += [wrapped("  ", clean(f"{each.sentence} {each.limits}")) for each in status.entrances]
     if any("NOSPACE" in alarm for alarm in status.alarms):
         lines.append(shown("  Writes are refused. To recover:  " + Command("recover nospace")))
     if status.backups and (status.backups.newest or status.backups.wanted_every):
@@ -62,7 +66,7 @@ def worst_text(status: Status) -> str:
     found = status.worst
     if found is None:
         return ""
-    if found.rule == returned.RULE:
+    if found.rule == returned.RULE or (found.where == CLUSTER and not status.quorum.voters):
         return f"{wrapped('! ', f'{clean(found.what)} {found.why}')}\n  {shown(found.remedy)}"
     more = "  To see all findings, and what to do, use `doctor` in place of `status`."
     if any(row.name == found.where and row.errors for row in status.members):
@@ -76,13 +80,23 @@ def suggested_commands(status: Status, wanted: ClusterSpec) -> list[Remedy]:
         return []  # `worst_text` says it
     for refused in status.observed.refusing.values() if status.observed else ():
         return [Remedy(refused.remedy).indented("  ")]
+    findings = (lost_data_finding(name, what, status.quorum) for name, what in status.lost)
+    lost = [Remedy(f"{clean(x.where)}: {x.what}", x.remedy).indented("  ") for x in findings]
+    standings = status.inquiry.standings if status.inquiry else {}
     down = [
         row.name
         for row in status.members
-        if row.state == MemberState.DOWN.value and row.name in wanted.names
+        if row.is_voter
+        and row.name in wanted.names - dict(status.lost).keys()
+        and standings.get(row.name, Standing.WORKING).is_gone
     ]
     if not down:
-        return joining_commands(status)
+        return lost or joining_commands(status)
+    return [*starting_commands(status, wanted, down), *lost]
+
+
+def starting_commands(status: Status, wanted: ClusterSpec, down: list[str]) -> list[Remedy]:
+    """What loses nothing comes first."""
     if wanted.abilities.is_created_by_up:
         return ["  To start what is down:  " + Command("up")]
     one = len(down) == 1
@@ -133,8 +147,14 @@ def summary(status: Status) -> str:
         f"cluster ID {status.id or '?'}",
     ]
     alarms = f"alarm {clean(listed(status.alarms))}; " if status.alarms else ""
+    quorum = quorum_text(status.quorum)
+    if not status.quorum.voters and not status.is_missing:
+        health, quorum = (
+            "cannot be checked",
+            "something listens at its addresses, but gives no member list",
+        )
     return (
-        f"{mark(status.healthy)} {clean(status.name)} {health}: {alarms}{quorum_text(status.quorum)}\n  "
+        f"{mark(status.healthy)} {clean(status.name)} {health}: {alarms}{quorum}\n  "
         + "    ".join(facts)
     )
 
@@ -157,4 +177,10 @@ def health_text(health: Health) -> str:
         lines.append(f"{mark(proof.holds)} {clean(proof.title)}{why}")
     doctor = Command("doctor --compare-data") if health.data_differs else Command("doctor")
     advice = shown("NOT healthy. To find the cause:  " + doctor)
-    return "\n".join([*lines, "healthy, verified" if health.healthy else advice])
+    lines += [wrapped("  ", f"Not checked: {clean(each)}") for each in health.unchecked]
+    fine = (
+        "healthy, as far as it can be checked from here"
+        if health.unchecked
+        else "healthy, verified"
+    )
+    return "\n".join([*lines, fine if health.healthy else advice])

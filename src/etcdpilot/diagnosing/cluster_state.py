@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from enum import Enum
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
@@ -13,25 +12,23 @@ from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
+from etcdpilot.model.reports.evidence import (
+    ClusterEvidence,
+    MemberEvidence,
+    MemberMetrics,
+    with_reports,
+)
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.returned import OfFormerCluster
+from etcdpilot.model.state.standing import Port, Signs, Standing, standings
+from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
 
 CLUSTER = "cluster"  # where a finding is that concerns no single member
-
-
-class Standing(Enum):
-    """How a member of the list does."""
-
-    WORKING = "works"  # it answers, and agrees with a majority
-    WITHOUT_QUORUM = "runs without a majority"
-    ONLY_PEERS = "runs, not reached from here"
-    DOWN = "down"
-    NEVER_STARTED = "never started"
 
 
 # What to do about a listener that runs, and that this client cannot use.
@@ -50,28 +47,54 @@ NOT_FOR_US = {
 
 
 def standing(member: MemberEvidence, evidence: ClusterEvidence) -> Standing:
-    if member.entry is not None and not member.entry.client_urls and not member.answers:
-        return Standing.NEVER_STARTED
-    if is_foreign(member):
-        return Standing.DOWN
-    if member.answers:
-        is_learner = member.entry is not None and member.entry.is_learner
-        agrees = isinstance(member.read, Known) or is_learner
-        return Standing.WORKING if agrees else Standing.WITHOUT_QUORUM
-    if member.denied:
-        return Standing.ONLY_PEERS
-    if not runs(member, evidence) or is_somebody_else(member, evidence):
-        return Standing.DOWN
-    if member.handshake is not None and member.handshake.outcome in NOT_FOR_US:
-        return Standing.ONLY_PEERS
-    # The connections of a process that hangs stay open.
-    if (
-        member.entry is not None
-        and not member.accepts
-        and is_connected(as_hex(member.entry.id), evidence)
-    ):
-        return Standing.ONLY_PEERS
-    return Standing.DOWN
+    others = {each.name: signs_of(each, evidence) for each in counted_members(evidence)}
+    signs = others | {member.name: signs_of(member, evidence)}
+    return standings(signs, is_indirect=bool(evidence.entrances))[member.name]
+
+
+def signs_of(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
+    """What the evidence says of one member."""
+    if member.signs is not None:
+        return member.signs
+    entry, met = member.entry, member.handshake
+    answer = member.status.value if isinstance(member.status, Known) else None
+    answer = None if is_foreign(member) else answer
+    is_learner = entry.is_learner if entry else answer is not None and answer.is_learner
+    signs = Signs(
+        is_voter=not is_learner,
+        never_started=entry is not None and not entry.client_urls,
+        answer=answer,
+        reads=isinstance(member.read, Known) and bool(answer or member.denied),
+        is_indirect=member.is_indirect,
+        refuses_login=member.denied is not None,
+        refuses_tls=met is not None and met.outcome in NOT_FOR_US,
+        has_process=has_process(member, evidence),
+        client_port=client_port(member, evidence),
+        peer_port=member.peer_port,
+    )
+    if answer is not None:
+        return signs
+    own = member.metrics.value if isinstance(member.metrics, Known) else None
+    if entry is None:
+        return replace(signs, has_leader=own.has_leader if own else None)
+    readers = (
+        Signs(answer=each.status.value, reads=True)
+        for each in members_of(evidence)
+        if isinstance(each.status, Known) and isinstance(each.read, Known)
+    )
+    return with_reports(signs, entry.id, tuple(metrics_of(evidence).values()), tuple(readers))
+
+
+def client_port(member: MemberEvidence, evidence: ClusterEvidence) -> Port:
+    if isinstance(member.status, Known) or is_somebody_else(member, evidence):
+        return Port.TAKEN  # unless the answer is its own, and then this does not matter
+    if member.status.kind is NoAnswer.OTHER_PROGRAM or isinstance(member.status, OfFormerCluster):
+        return Port.TAKEN
+    if "onnection refused" in member.status.why:  # the words of the operating system
+        return Port.REFUSES
+    if member.accepts:
+        return Port.HANGS if member.status.kind is NoAnswer.HANGING else Port.RESPONDS
+    return Port.NO_CONNECTION
 
 
 def is_foreign(member: MemberEvidence) -> bool:
@@ -83,14 +106,10 @@ def is_foreign(member: MemberEvidence) -> bool:
     )
 
 
-def runs(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
-    """False if its host has no such process. Another program may then listen at its address."""
+def has_process(member: MemberEvidence, evidence: ClusterEvidence) -> bool | None:
+    """None if its host was not observed."""
     host = evidence.host(member.name)
-    return (
-        host is None
-        or not isinstance(host.observed, Known)
-        or host.observed.value.process is not None
-    )
+    return host.observed.value.runs if host and isinstance(host.observed, Known) else None
 
 
 def is_somebody_else(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
@@ -118,11 +137,39 @@ def members_of(evidence: ClusterEvidence) -> tuple[MemberEvidence, ...]:
     return tuple(member for member in evidence.members if member.entry is not None)
 
 
+def counted_members(evidence: ClusterEvidence) -> tuple[MemberEvidence, ...]:
+    """Those in the member list. If there is none, those that a proxy has shown."""
+    return members_of(evidence) or tuple(each for each in evidence.members if each.is_indirect)
+
+
+def standings_of_voters(evidence: ClusterEvidence) -> dict[str, Standing]:
+    signs = {each.name: signs_of(each, evidence) for each in counted_members(evidence)}
+    found = standings(signs, is_indirect=bool(evidence.entrances))
+    return {name: each for name, each in found.items() if signs[name].is_voter}
+
+
 def quorum_of(evidence: ClusterEvidence) -> Quorum:
-    """Of the voters in the member list. One that only other members reach counts as answering."""
-    voters = [member for member in members_of(evidence) if member.is_voter]
-    fine = (Standing.WORKING, Standing.ONLY_PEERS)
-    return Quorum(len(voters), sum(standing(each, evidence) in fine for each in voters))
+    return Quorum.of(
+        standings_of_voters(evidence).values(),
+        proven=any(signs_of(each, evidence).proves_quorum for each in counted_members(evidence)),
+        is_listed=not any(each.hides_members for each in evidence.entrances),
+    )
+
+
+def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
+    """For a stopped member whose data is missing or old."""
+    return Finding(
+        "DATA-001",
+        Severity.CRITICAL,
+        name,
+        f"The member is down, and its data is {what}.",
+        "If it started like this, it could help elect a leader that lacks confirmed writes, and they would be lost.",
+        "Do not start it. Replace it; it copies the data from the others: "
+        + Command("member replace {}", name)
+        if quorum.holds
+        else "Do not start it. Start the other members first, and replace it when they work. If they cannot be "
+        "started: " + Command("recover quorum"),
+    )
 
 
 def statuses_of(evidence: ClusterEvidence) -> dict[str, MemberStatus]:

@@ -9,7 +9,7 @@ from datetime import timedelta
 from etcdpilot.diagnosing.access import refused_login
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
-    Standing,
+    lost_data_finding,
     quorum_of,
     refusal_finding,
     standing,
@@ -52,18 +52,7 @@ def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def lost_data(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, what in evidence.desired.lost if evidence.desired else ():
-        yield Finding(
-            "DATA-001",
-            Severity.CRITICAL,
-            name,
-            f"The member is down, and its data is {what}.",
-            "If it started like this, it could help elect a leader that lacks confirmed writes, and they would be lost.",
-            "Do not start it. Replace it; it copies the data from the others: "
-            + Command("member replace {}", name)
-            if quorum_of(evidence).holds
-            else "Do not start it. Start the other members first, and replace it when they work. If they cannot be "
-            "started: " + Command("recover quorum"),
-        )
+        yield lost_data_finding(name, what, quorum_of(evidence))
 
 
 def refused(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -71,8 +60,7 @@ def refused(evidence: ClusterEvidence) -> Iterator[Finding]:
     alarm tells it."""
     if evidence.desired is None or refused_login(evidence):
         return
-    fine = (Standing.WORKING, Standing.ONLY_PEERS)
-    ailing = [each.name for each in evidence.members if standing(each, evidence) not in fine]
+    ailing = [each.name for each in evidence.members if not standing(each, evidence).works]
     obstacles = [obstacle(name, evidence) for name in ailing]
     for refusal in evidence.desired.plan.refusals:
         if refusal in obstacles or (

@@ -9,26 +9,29 @@ from itertools import combinations
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     NOT_FOR_US,
-    Standing,
     is_one_cluster,
-    members_of,
     quorum_of,
     standing,
+    standings_of_voters,
     statuses_of,
 )
-from etcdpilot.diagnosing.membership import reason, why_down
+from etcdpilot.diagnosing.membership import obstacle, reason, why_down
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.standing import Standing, described
 
 
 def nobody_answers(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Without a single answer nothing is known of the cluster, perhaps because of this client."""
     if isinstance(evidence.entries, Known) or any(x.answers or x.denied for x in evidence.members):
         return
+    if any(standing(each, evidence).runs_in_vain for each in evidence.members):
+        return  # `no_quorum` tells
     if evidence.managed:
         yield all_down(evidence)
         return
@@ -114,41 +117,107 @@ def two_with_one_identity(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def no_quorum(evidence: ClusterEvidence) -> Iterator[Finding]:
-    quorum = quorum_of(evidence)
-    if not quorum.voters or quorum.holds or not is_one_cluster(evidence):
+    quorum, voters = quorum_of(evidence), standings_of_voters(evidence)
+    if not voters:  # no member gives its list
+        voters = {each.name: standing(each, evidence) for each in evidence.members}
+        states = voters.values()
+        if any(each.answers for each in states) or not any(each.runs_in_vain for each in states):
+            return
+    if quorum.holds or not is_one_cluster(evidence):
         return
-    missing = [
-        member.name
-        for member in members_of(evidence)
-        if member.is_voter and standing(member, evidence) in (Standing.DOWN, Standing.NEVER_STARTED)
-    ]
-    down = (
-        f"{listed(tuple(missing))} {'is' if len(missing) == 1 else 'are'} down. " if missing else ""
-    )
-    running = [each for each in members_of(evidence) if each.answers]
-    keep = (
-        f" Do not restart {listed(tuple(each.name for each in running))}: without a majority, a restarted "
-        "member does not even give a backup."
-        if running
-        else ""
-    )
+    gone = sum(each.is_gone for each in voters.values())
+    if (
+        not any(each.runs_in_vain for each in voters.values())
+        and len(voters) - gone >= quorum.needed
+    ):
+        return  # only this client may be at fault
+    counted = f": {quorum.counted}, {quorum.needed} are needed" if quorum.voters else ""
+    if not quorum.is_listed or quorum.answering + quorum.leaderless >= quorum.needed:
+        counted = f": {quorum.counted}" if quorum.is_listed else ""
+    failed = {name: each for name, each in voters.items() if not each.works}
+    unknown = tuple(x for x, each in voters.items() if each in (Standing.SILENT, Standing.UNSEEN))
+    effect = "etcd accepts no writes and no linearizable reads."
+    if quorum.voters and len(unknown) >= quorum.needed:
+        effect = f"Unless {listed(unknown)} still work together for other clients, {effect}"
     yield Finding(
         "CLU-003",
         Severity.CRITICAL,
         CLUSTER,
-        f"The cluster has no quorum: {quorum.answering} of {quorum.voters} voters work together, {quorum.needed} "
-        "are needed.",
-        f"{down}etcd accepts no writes and no ordinary reads.",
-        f"Start the members that are down.{keep} If most machines are gone for good: "
-        + recovering(evidence),
+        f"The cluster has no quorum{counted}.",
+        f"{described(failed)}. {effect}" if failed else effect,
+        regaining(voters, quorum, evidence),
     )
 
 
-def recovering(evidence: ClusterEvidence) -> Remedy | Command:
-    if evidence.managed:
-        return Command("recover quorum")
-    return "save a backup of what is left, and restore a new cluster from it: " + Command(
-        "backup save FILE"
+def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvidence) -> Advice:
+    """What loses nothing comes first. A recovery is left out if starting members is enough."""
+    running = tuple(name for name, each in voters.items() if not each.is_gone)
+    leaderless = tuple(name for name, each in voters.items() if each.runs_in_vain)
+    if quorum.voters and quorum.is_listed and len(leaderless) >= quorum.needed:
+        return (
+            "Enough members run. If they have just started, wait for the election. Otherwise they cannot talk "
+            "to each other: look at their logs, and check their peer URLs, peer certificates and firewalls."
+        )
+    answering = tuple(x.name for x in evidence.members if x.name in leaderless and has_served(x))
+    keep = (
+        f"Do not restart {listed(answering)}: without a majority, a restarted member does not even give a backup."
+        if answering
+        else ""
+    )
+    lost = dict(evidence.desired.lost) if evidence.desired else {}
+    stopped = tuple(x for x, each in voters.items() if each.is_gone and x not in lost)
+    if not evidence.managed:
+        start = f"Start {listed(stopped)}." if stopped else "Start the other members."
+        return Remedy(
+            f"{start} That loses nothing. {keep}".strip(), without_hosts(voters, answering)
+        )
+    recover = "If most machines are gone for good: " + Command("recover quorum")
+    if len(running) + len(stopped) < quorum.needed:
+        return Remedy(
+            keep, "Too few members have their data. Recover: " + Command("recover quorum")
+        )
+    startable = [
+        each.name
+        for each in evidence.members
+        if each.name in stopped and voters[each.name] is Standing.DOWN
+        if not obstacle(each.name, evidence) and not why_stopped(each.name, evidence)
+    ]
+    is_enough = len(running) + len(startable) >= quorum.needed
+    machines = "" if is_enough else "Start the machines that are off. "
+    start = f"{machines}Start {listed(stopped) or 'the others'}, which loses nothing: "
+    return Remedy(start + Command("apply"), keep, "" if is_enough else recover)
+
+
+def has_served(member: MemberEvidence) -> bool:
+    """Whether it serves its client port, which it does only if it has had a leader since its
+    start."""
+    return member.answers or isinstance(member.metrics, Known)
+
+
+def why_stopped(name: str, evidence: ClusterEvidence) -> str:
+    host = evidence.host(name)
+    return host.cause if host else ""
+
+
+def without_hosts(voters: dict[str, Standing], answering: tuple[str, ...]) -> Remedy:
+    """If the others do not come back. A member that never started has acknowledged nothing, so the
+    only other voter has every write."""
+    others = [name for name, each in voters.items() if each is not Standing.NEVER_STARTED]
+    backup = "First save a backup: " + Command("backup save before-recovery.db")
+    if len(others) == 1 < len(voters):
+        return Remedy(
+            f"If that is not possible, make {others[0]} the only member again. It has every write.",
+            backup if answering else "First copy its data directory.",
+            "Then restart it once with the option `--force-new-cluster`, and again without it.",
+        )
+    if answering:
+        return (
+            "If most machines are gone for good, save a backup of what is left, and restore a new cluster "
+            "from it: " + Command("backup save before-recovery.db")
+        )
+    return Remedy(
+        "If most machines are gone for good, copy the data directory of the member with the newest data, and "
+        "restart only that member once with the option `--force-new-cluster`. Writes that it lacks are lost."
     )
 
 

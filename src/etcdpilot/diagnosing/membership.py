@@ -10,14 +10,15 @@ from urllib.parse import urlsplit
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     NOT_FOR_US,
-    Standing,
+    has_process,
+    is_connected,
     is_foreign,
     is_one_cluster,
     is_somebody_else,
     members_of,
     metrics_of,
     quorum_of,
-    runs,
+    signs_of,
     standing,
     statuses_of,
 )
@@ -29,6 +30,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.standing import Port, Standing, described
 from etcdpilot.model.unreachable import (
     NoAnswer,
 )
@@ -36,15 +38,19 @@ from etcdpilot.model.unreachable import (
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
 
+ENTRANCE = "CLU-030"
+GONE = (Standing.DOWN, Standing.SILENT)
+
 
 def down(evidence: ClusterEvidence) -> Iterator[Finding]:
     """A member that does not answer, by what one more failure would do."""
     quorum = quorum_of(evidence)
     lost = dict(evidence.desired.lost) if evidence.desired else {}
     for member in members_of(evidence):
-        if standing(member, evidence) is not Standing.DOWN or member.name in lost:
+        state = standing(member, evidence)
+        if state not in GONE or member.name in lost:
             continue
-        if member.status is NOT_ASKED or not member.is_voter:
+        if (member.status is NOT_ASKED and not evidence.entrances) or not member.is_voter:
             continue  # `stuck_learner` tells of learners
         if quorum.tolerance == 0:
             after = "If one more member fails, the cluster stops accepting writes."
@@ -57,7 +63,7 @@ def down(evidence: ClusterEvidence) -> Iterator[Finding]:
             "CLU-004",
             Severity.CRITICAL if quorum.tolerance <= 0 else Severity.ERROR,
             member.name,
-            f"The member is down{reason_why}.",
+            f"The member {state.clause}{reason_why}.",
             after,
             todo,
         )
@@ -69,14 +75,18 @@ def without_majority(evidence: ClusterEvidence) -> Iterator[Finding]:
     if not quorum.holds:
         return
     for member in members_of(evidence):
-        if member.is_voter and standing(member, evidence) is Standing.WITHOUT_QUORUM:
+        state = standing(member, evidence)
+        if member.is_voter and state.runs_in_vain:
             yield Finding(
                 "CLU-026",
                 Severity.CRITICAL if quorum.tolerance == 0 else Severity.ERROR,
                 member.name,
-                "The member runs, but does not answer reads.",
+                f"The member runs, but {state.clause}.",
                 "Clients that use it get errors. It does not help if another member fails.",
-                "Look at its host: does its disk hang, or is its connection to the other members broken?",
+                "Look at its host: does its disk hang, or is its connection to the other members broken?"
+                if member.answers
+                else "Look at its log. Check that it reaches the peer URLs of the others, and that they accept "
+                "its peer certificate.",
             )
 
 
@@ -100,14 +110,34 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
             "Start the machine. If it is gone for good: " + replace,
         )
     start: Advice = "Start it, or see why it does not start: " + Command("apply")
-    if not runs(member, evidence):
+    if has_process(member, evidence) is False:
         return ": etcd does not run on its host", start
     if not evidence.managed:
-        replace = Command("member replace {}", member.name)
-        start = "Look at its log, and start it. If its machine is gone for good: " + replace
+        start = on_its_host(member, evidence)
     elif member.accepts:
         start = "Look at its host: is the disk or the processor busy? Then restart the service."
+    signs = signs_of(member, evidence)
+    if evidence.entrances and signs.is_connected is False:  # its client URL may not be for us
+        closed = (
+            ", and its peer port refuses connections" if signs.peer_port is Port.REFUSES else ""
+        )
+        return f": no other member is connected to it{closed}", start
     return f": {member.url} {reason(member, evidence)}", start
+
+
+def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
+    """For a member of an external cluster. Without a quorum, etcd changes no member, and adding one
+    needs a connection to each of the others."""
+    start = "Look at its log, and start it."
+    if signs_of(member, evidence).peer_port is Port.HANGS:
+        start = "Look at its host: is the disk or the processor busy? Then restart etcd there."
+    if not quorum_of(evidence).holds:
+        return start
+    if any(standing(each, evidence).is_out_of_reach for each in members_of(evidence)):
+        command = Command("member remove {}", member.name)
+    else:
+        command = Command("member replace {}", member.name)
+    return f"{start} If its machine is gone for good: " + command
 
 
 def obstacle(name: str, evidence: ClusterEvidence) -> Refusal | None:
@@ -128,9 +158,15 @@ def reason(member: MemberEvidence, evidence: ClusterEvidence) -> str:
     if status.kind is NoAnswer.OTHER_PROGRAM:
         return "is answered by another program, not by etcd"
     if "onnection refused" in status.why:  # the words of the operating system
-        return "refuses connections, so etcd does not run there"
+        is_down = member.entry is not None and standing(member, evidence) is Standing.DOWN
+        return "refuses connections" + (", so etcd does not run there" if is_down else "")
     if status.kind is NoAnswer.HANGING and member.accepts:
-        return "accepts connections but does not answer, so etcd hangs or has just started"
+        silent = "accepts connections but does not answer"
+        if member.peer_port is Port.HANGS:
+            return f"{silent}, nor does its peer port, so etcd hangs or is suspended"
+        if member.peer_port is Port.RESPONDS:
+            return f"{silent}, although its peer port does"
+        return f"{silent}, so etcd hangs, or was started without a quorum"
     if status.kind is NoAnswer.HANGING:
         return "does not answer, so the machine is off, or a firewall drops the packets"
     if status.kind is NoAnswer.SILENT:
@@ -139,20 +175,57 @@ def reason(member: MemberEvidence, evidence: ClusterEvidence) -> str:
 
 
 def not_reached_from_here(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for member in members_of(evidence):
-        if member.denied or advertises_localhost(member):
-            continue
-        if standing(member, evidence) is Standing.ONLY_PEERS:
+    """Behind an entrance, the client URLs are not meant for this machine."""
+    for member in () if evidence.entrances else members_of(evidence):
+        state = standing(member, evidence)
+        if state.is_out_of_reach and not advertises_localhost(member):
             yield Finding(
                 "CLU-018",
                 Severity.WARNING,
                 member.name,
-                f"The member runs, but {member.url} {reason(member, evidence)}.",
+                f"The member {'runs' if state.works else 'may run'}, but {member.url} {reason(member, evidence)}.",
                 "Clients on this machine cannot use this member.",
                 NOT_FOR_US[member.handshake.outcome]
                 if member.handshake is not None and member.handshake.outcome in NOT_FOR_US
                 else "Check the firewall between this machine and the member, and the address that it advertises.",
             )
+
+
+def entrances(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Nothing is to be changed: these are usual ways to reach a cluster."""
+    states = {each.name: standing(each, evidence) for each in members_of(evidence)}
+    apart = {name: each for name, each in states.items() if each.is_out_of_reach}
+    for entrance in evidence.entrances:
+        hides = bool(apart) or entrance.hides_members
+        yield Finding(
+            ENTRANCE,
+            Severity.INFO,
+            CLUSTER,
+            entrance.sentence + (f" {described(apart)}." if apart else ""),
+            entrance.limits if hides else "Each member was also asked at its own URL.",
+            "For all checks, run this where the client URLs of the members can be reached, with one "
+            "of them as the endpoint."
+            if hides
+            else "Nothing.",
+        )
+
+
+def missing_behind_proxy(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Metrics do not tell a member that has failed from one that was removed."""
+    if not any(each.hides_members for each in evidence.entrances):
+        return
+    named = {other for each in metrics_of(evidence).values() for other, _ in each.connected}
+    answering = {as_hex(each.member_id) for each in statuses_of(evidence).values()}
+    missing = tuple(sorted(x for x in named - answering if not is_connected(x, evidence)))
+    if missing:
+        yield Finding(
+            "CLU-004",
+            Severity.WARNING,
+            listed(missing),
+            f"No member is connected to {listed(missing)} any more.",
+            "The proxy hides the member list, so it is not known whether that is a failure or a removal.",
+            "Run this again with the client URL of a member as the endpoint.",
+        )
 
 
 def advertised_localhost(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -202,7 +275,9 @@ def never_started(evidence: ClusterEvidence) -> Iterator[Finding]:
             member.name,
             f"A member with the peer URL {urls} was added to the cluster and has never started.",
             f"{costs}Until it starts or is removed, no other member can join.",
-            "Start it if its address is right. Otherwise remove it: " + remove,
+            "Start it if its address is right. Otherwise remove it: " + remove
+            if quorum.holds or not member.is_voter
+            else "Start it if its address is right. Without a quorum, etcd cannot remove it.",
         )
 
 
@@ -215,7 +290,7 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
         blocks = "While it is a learner, no other member can join."
         remove = Command("member remove {}", member.name)
         if not isinstance(member.status, Known):
-            if standing(member, evidence) is Standing.DOWN:
+            if standing(member, evidence).has_failed:
                 yield Finding(
                     "CLU-007",
                     Severity.ERROR,
@@ -272,6 +347,8 @@ def outdated_endpoint(evidence: ClusterEvidence) -> Iterator[Finding]:
     may be a change that is not applied yet."""
     if evidence.managed or not isinstance(evidence.entries, Known):
         return
+    if any(not each.answers for each in members_of(evidence)) and evidence.entrances:
+        return  # it may be the forwarded port of a member that has failed
     for member in evidence.members:
         if member.entry is None and not member.answers:
             yield Finding(
@@ -370,6 +447,8 @@ RULES = (
     peers_apart,
     advertised_localhost,
     not_reached_from_here,
+    missing_behind_proxy,
+    entrances,
     outdated_endpoint,
     one_machine,
     few_voters,

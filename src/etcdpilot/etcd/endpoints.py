@@ -19,6 +19,9 @@ class Endpoint:
 
     Behind a tunnel, `name` is the host in the server's certificate, and `behind` the URL of the
     member, which messages show.
+
+    `is_entrance`: it is a load balancer, a proxy or a forwarded port. Endpoints that differ only
+    in `line` get separate connections, which a balancer may lead to different members.
     """
 
     host: str
@@ -26,6 +29,8 @@ class Endpoint:
     secure: bool
     name: str = ""
     behind: str = ""
+    is_entrance: bool = False
+    line: int = 0
 
     @classmethod
     def parse(cls, text: str | Endpoint, *, secure: bool = False) -> Endpoint:

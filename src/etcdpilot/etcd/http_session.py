@@ -29,12 +29,14 @@ class NotHttp(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """`date`: the header of that name. `seen`: when it arrived here."""
+    """`date`: the header of that name. `seen`: when it arrived here. `cluster_id`: from the header
+    that peer ports send."""
 
     status: int
     body: str
     date: str
     seen: datetime
+    cluster_id: str = ""
 
 
 class HttpSession:
@@ -108,7 +110,11 @@ async def read_answer(reader: asyncio.StreamReader, first: int | None) -> tuple[
     if first is None and len(body) >= LARGEST:
         raise ValueError("its answer is very long")
     answer = HttpResponse(
-        int(status[2]), body.decode(errors="replace"), fields.get("date", ""), seen
+        int(status[2]),
+        body.decode(errors="replace"),
+        fields.get("date", ""),
+        seen,
+        fields.get("x-etcd-cluster-id", ""),
     )
     return answer, is_delimited and status[1] == "1.1" and fields.get("connection") != "close"
 

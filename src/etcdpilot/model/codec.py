@@ -62,8 +62,9 @@ def encode(value: object, shown_for: Selection | None = None, *, tagged: bool = 
     if isinstance(value, Remedy):
         return {TAG: Remedy.__name__, "parts": encode(value.parts)}
     if is_dataclass(value) and not isinstance(value, type):
+        # Fields that are not compared only explain the others, and are not stored.
         tag = {TAG: type(value).__name__} if tagged else {}
-        content = {each.name: getattr(value, each.name) for each in fields(value)}
+        content = {each.name: getattr(value, each.name) for each in fields(value) if each.compare}
         return encode(tag | content, shown_for, tagged=tagged)
     raise TypeError(f"{type(value).__name__} cannot be part of a plan")
 

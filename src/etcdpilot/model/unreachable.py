@@ -12,4 +12,5 @@ class NoAnswer(Enum):
     NO_LEADER = "it runs, but has no leader: there is no quorum"
     HANGING = "no connection"  # a process that is paused, or a firewall
     WITHOUT_CERTIFICATE = "it cannot read its own certificate or key"
+    TLS_FAILED = "the TLS handshake fails"
     OTHER_PROGRAM = "another program answers there, not etcd"

@@ -14,6 +14,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.observing.inquiry import inquire
 from etcdpilot.observing.members import ask, membership, patience_with
 
 Files = Mapping[str, tuple[FileSpec, ...]]
@@ -30,7 +31,8 @@ async def observe(
     etcd, found = await asyncio.gather(
         ask(connection, patience_with(recorded)), all_hosts(wanted, files, hosts)
     )
-    return Observation(found, etcd, membership(wanted.roster, etcd, recorded))
+    inquiry = await inquire(wanted.roster, connection, etcd, recorded, found)
+    return Observation(found, etcd, membership(wanted.roster, etcd, recorded, inquiry))
 
 
 async def all_hosts(

@@ -16,7 +16,6 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection, listens_behind
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession
-from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry, MemberStatus
@@ -27,9 +26,10 @@ from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberE
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.state.returned import OfFormerCluster
-from etcdpilot.observing.client_paths import addresses_of, http_apis, within_time
+from etcdpilot.observing.client_paths import addresses_of, http_apis
 from etcdpilot.observing.digests import AnsweringMember, digests_of
-from etcdpilot.observing.external import names_of, way_to
+from etcdpilot.observing.entrances import advertises, way_to
+from etcdpilot.observing.external import names_of
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.members import (
     ANSWER_SECONDS,
@@ -45,6 +45,13 @@ from etcdpilot.observing.members import (
     unanswered,
 )
 from etcdpilot.observing.metrics import ahead_by, read_arguments, read_metrics
+from etcdpilot.observing.pages import context_of, page, page_in, read_page
+from etcdpilot.observing.silent_members import (
+    entrances_among,
+    with_peer_ports,
+    with_sightings,
+    without_quorum,
+)
 from etcdpilot.rendering.running import command_line_options
 
 Value = TypeVar("Value")
@@ -108,7 +115,11 @@ async def look_within(
         member_list(connection, within),
         asked(lambda: client.maintenance.alarms(timeout=within)),
     )
-    members = list(given)
+    entrances = await entrances_among(given, entries, connection, roster)
+    shared = {each.url for each in entrances if each.is_shared}
+    members = [each for each in given if each.url not in shared]
+    if isinstance(entries, Unknown) and roster is None:
+        members, entries = await without_quorum(members, entries, connection)
     if isinstance(entries, Known):
         members = assigned(members, entries.value, roster)
         secure = all(endpoint.secure for endpoint in connection.endpoints.values())
@@ -116,12 +127,14 @@ async def look_within(
             await asyncio.gather(
                 *(
                     other_member(member, ask, secure=secure)
-                    if member.status is NOT_ASKED and member.url
+                    if member.status is NOT_ASKED and member.url and member.url not in shared
                     else as_it_is(member)
                     for member in members
                 )
             )
         )
+    members = await with_sightings(members, entrances, connection, within)
+    ways = {url: way for url, way in ways.items() if url not in shared}
     members = await asyncio.gather(*(with_reason(member, ways, connection) for member in members))
     slow = slow_members(members)
     members = await asyncio.gather(
@@ -133,10 +146,11 @@ async def look_within(
         )
     )
     now = datetime.now(UTC)
-    hashes, addresses = await asyncio.gather(
+    members, hashes, addresses = await asyncio.gather(
+        with_peer_ports(members, ways, connection, roster, within),
         hashes_of(client, members, ways, effort, alarms),
         asyncio.gather(
-            *(addresses_of(each, ways.get(each.url), context, knock, within) for each in members)
+            *(addresses_of(x, own_way(x, ways), context, knock, within) for x in members)
         ),
     )
     return ClusterEvidence(
@@ -148,8 +162,14 @@ async def look_within(
         ),
         entries=entries,
         alarms=alarms,
+        entrances=entrances,
         returned=tuple(answer.member(name) for name, answer in returned.items()),
     )
+
+
+def own_way(member: MemberEvidence, ways: Ways) -> Endpoint | None:
+    """None if no request can be addressed to this member."""
+    return None if member.is_indirect else ways.get(member.url)
 
 
 async def former_members(
@@ -192,14 +212,11 @@ async def with_reason(
 async def knock(endpoint: Endpoint) -> bool | None:
     """Whether its port accepts connections; None if nothing comes back. A busy machine may not have
     seen in time that the call before was refused."""
-    try:
-        async with asyncio.timeout(ACCEPT_SECONDS):
-            _, writer = await asyncio.open_connection(endpoint.host, endpoint.port)
-    except ConnectionRefusedError:
-        return False
-    except (TimeoutError, OSError):
-        return None
-    writer.close()
+    from etcdpilot.observing import ports
+
+    port = await ports.knock(endpoint, ACCEPT_SECONDS)
+    if not port.accepts:
+        return False if port.is_closed else None
     return not endpoint.behind or await listens_behind(endpoint, ACCEPT_SECONDS)
 
 
@@ -212,14 +229,20 @@ def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
     answering = [member for member in voters if member.answers]
     if len(answering) > len(voters) // 2:
         slow |= {member.name for member in answering if isinstance(member.read, Unknown)}
-    return frozenset(slow)
+    return frozenset(slow - {member.name for member in members if member.is_indirect})
 
 
 async def asked_again(
     member: MemberEvidence, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None
 ) -> MemberEvidence:
     found = await ask_member(member.name, endpoint, client, context, DECIDING_SECONDS)
-    return replace(found, entry=member.entry, accepts=member.accepts, handshake=member.handshake)
+    return replace(
+        found,
+        entry=member.entry,
+        accepts=member.accepts,
+        handshake=member.handshake,
+        peer_port=member.peer_port,
+    )
 
 
 def assigned(
@@ -253,7 +276,12 @@ def entry_of(
     for entry in entries:
         if member.url in entry.client_urls or (roster and roster.name_of(entry) == member.name):
             return entry
-    return None
+    if roster is not None or member.answers or not member.url:
+        return None
+    # Without a leader it may give no status, and the endpoint may be another of its addresses.
+    own = member.metrics.value.member_id if isinstance(member.metrics, Known) else ""
+    endpoint = Endpoint.parse(member.url)
+    return next((x for x in entries if as_hex(x.id) == own or advertises(x, endpoint)), None)
 
 
 async def other_member(
@@ -323,20 +351,6 @@ async def others_reach(connection: ClusterConnection, name: str, member_id: str)
     return any(dict(each.connected).get(member_id, False) for each in shown)
 
 
-def context_of(connection: ClusterConnection) -> ssl.SSLContext | None:
-    if not any(endpoint.secure for endpoint in connection.endpoints.values()):
-        return None
-    own = connection.credentials
-    try:
-        return (
-            client_context(own.ca, own.certificate, own.key)
-            if own
-            else client_context(None, None, None)
-        )
-    except (OSError, ValueError):
-        return None
-
-
 async def ask_member(
     name: str, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None, within: float
 ) -> MemberEvidence:
@@ -403,31 +417,6 @@ async def reads(client: CoreClient, within: float) -> Known[bool] | Unknown:
     return Known(True)
 
 
-async def page(
-    endpoint: Endpoint, path: str, context: ssl.SSLContext | None, within: float
-) -> Known[HttpResponse] | Unknown:
-    with HttpSession(endpoint, context) as session:
-        return await page_in(session, path, within)
-
-
-async def page_in(session: HttpSession, path: str, within: float) -> Known[HttpResponse] | Unknown:
-    found = await within_time(session.request("GET", path), path, within)
-    if isinstance(found, Known) and found.value.status != 200:
-        return Unknown(f"{path} answered {found.value.status}")
-    return found
-
-
-def read_page(
-    found: Known[HttpResponse] | Unknown, read: Callable[[str], Value]
-) -> Known[Value] | Unknown:
-    if isinstance(found, Unknown):
-        return found
-    try:
-        return Known(read(found.value.body))
-    except ValueError as error:
-        return Unknown(str(error))
-
-
 def read_clock(found: Known[HttpResponse] | Unknown) -> Known[float] | Unknown:
     if isinstance(found, Unknown):
         return found
@@ -449,11 +438,13 @@ async def hashes_of(
     sources = {
         member.name: AnsweringMember(client.at(ways[member.url]), member.status.value)
         for member in members
-        if isinstance(member.status, Known)
+        if isinstance(member.status, Known) and not member.is_indirect
     }
     if len(sources) < 2:
-        return [Unknown("there is nothing to compare it with")] * len(members)
+        alone = Unknown("there is nothing to compare it with")
+        return [member.hash if member.is_indirect else alone for member in members]
     raised = alarms.value if isinstance(alarms, Known) else ()
     is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in raised)
     digests = await digests_of(sources, effort, writes_are_refused=is_corrupt)
-    return [digests.get(member.name, Unknown("it does not answer")) for member in members]
+    silent = Unknown("it does not answer")
+    return [digests.get(each.name, each.hash if each.is_indirect else silent) for each in members]

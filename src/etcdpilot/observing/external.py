@@ -5,33 +5,32 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import Denied
+from etcdpilot.etcd.errors import Denied, Unavailable
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import PLAIN_NAME, Roster, RosterEntry
-from etcdpilot.observing.members import ANSWER_SECONDS, ask
+from etcdpilot.model.state.standing import DoesNotRead
+from etcdpilot.observing.entrances import answers_at, known_to, metrics_behind, recognise, way_to
+from etcdpilot.observing.members import ANSWER_SECONDS, SILENT, ask, entries_in
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
-
-    Statuses = tuple[tuple[str, Known[MemberStatus] | Unknown], ...]
-
-CONNECT_SECONDS = 0.3
+    from etcdpilot.model.etcd.answers import MemberList, MemberStatus
+    from etcdpilot.model.state.entrances import Entrance
 
 
 @dataclass(frozen=True, slots=True)
 class FoundCluster:
-    """`endpoints` has no member that never started: it has no URL yet, and is only listed."""
+    """`endpoints` has no member that never started: it has no URL yet, and is only listed. A load
+    balancer or a proxy is in it under its URL, and not under the name of a member."""
 
     roster: Roster
     endpoints: Mapping[str, Endpoint]
@@ -44,51 +43,75 @@ class FoundCluster:
 
 async def find_cluster(connection: ClusterConnection) -> FoundCluster:
     """The cluster that answers at these endpoints. Raises ClusterFailed if no member answers."""
-    listed = await connection.client().cluster.list(linearizable=False)
+    listed = await member_list_of(connection)
+    entries = entries_in(listed)
     statuses = (await ask(connection)).statuses
-    answering = {
-        status.value.member_id: connection.endpoints[name]
-        for name, status in statuses
-        if isinstance(status, Known)
-    }
-    if not answering:
+    answers = {name: answer for name, status in statuses if (answer := answer_in(status))}
+    if not answers:
         await require_permission(connection)
-    for entry in listed.members:
-        if entry.id in answering:
-            answering[entry.id] = await own_endpoint(entry, answering[entry.id], connection)
-    ways = await endpoints_of(listed.members, answering, connection.endpoints)
-    names = names_of(listed.members)
-    entries = tuple(
-        RosterEntry(names[entry.id], entry.peer_urls, entry.client_urls, id=as_hex(entry.id))
-        for entry in sorted(listed.members, key=lambda entry: names[entry.id])
+    ids = {name: each.member_id for name, each in answers.items()}
+    listening = [name for name, status in statuses if status != SILENT]
+    entrances, aliases = await recognise(connection, listening, ids, entries)
+    members, cluster_id = listed.members, listed.header.cluster_id
+    if isinstance(entries, Unknown) and entrances:
+        members = await members_behind(entrances, connection)
+        cluster_id = entrances[0].sightings[0].status.cluster_id
+    given = dict(connection.endpoints) | aliases
+    given |= {each.name: replace(given[each.name], is_entrance=True) for each in entrances}
+    shared = {each.url: given.pop(each.name) for each in entrances if each.is_shared}
+    ids |= {each.name: each.sightings[0].status.member_id for each in entrances}
+    direct_last = sorted(given.keys() & ids, key=lambda name: (not given[name].is_entrance, name))
+    answering = {ids[name]: given[name] for name in direct_last}
+    ways = await endpoints_of(members, answering, connection.endpoints)
+    names = names_of(members)
+    found = tuple(
+        RosterEntry(
+            names[each.id], each.peer_urls, each.client_urls, "", as_hex(each.id), each.is_learner
+        )
+        for each in sorted(members, key=lambda entry: names[entry.id])
     )
-    others = tuple(strays(listed.members, statuses))
+    others = tuple(strays(members, {name: ids.get(name) for name in given}))
+    own = {member_id: way for member_id, way in ways.items() if str(way) not in shared}
+    seen = {x.status.member_id for each in entrances if each.is_shared for x in each.sightings}
+    if seen <= own.keys() and all(
+        await asyncio.gather(*(answers_at(own[each], each, connection) for each in seen))
+    ):
+        shared = {}  # they hide nothing
     return FoundCluster(
-        Roster(
-            as_hex(listed.header.cluster_id),
-            (*entries, *(RosterEntry(name, (), (name,)) for name in others)),
-        ),
-        {names[member_id]: way for member_id, way in ways.items()}
-        | {name: connection.endpoints[name] for name in others},
+        Roster(as_hex(cluster_id), (*found, *(RosterEntry(name, (), (name,)) for name in others))),
+        {names[member_id]: way for member_id, way in own.items()}
+        | {name: given[name] for name in others}
+        | shared,
     )
 
 
-async def own_endpoint(
-    entry: MemberEntry, given: Endpoint, connection: ClusterConnection
-) -> Endpoint:
-    """The endpoint that was given may be a load balancer, which leads to another member next time.
-    So the address that the member itself advertises is preferred, if it answers there."""
-    if str(given) in entry.client_urls or not entry.client_urls:
-        return given
-    way = await way_to(entry)
-    way = replace(way, secure=way.secure or given.secure)
-    if way == given or await time_to_connect(way, CONNECT_SECONDS) is None:
-        return given
+async def member_list_of(connection: ClusterConnection) -> MemberList:
+    """Of any member, also without a quorum."""
     try:
-        status = await connection.client().at(way).maintenance.status(timeout=ANSWER_SECONDS)
-    except ClusterFailed:
-        return given
-    return way if status.member_id == entry.id else given
+        return await connection.client().cluster.list(linearizable=False)
+    except Unavailable:
+        from etcdpilot.observing.leaderless import list_without_quorum
+
+        if listed := await list_without_quorum(connection):
+            return listed
+        raise
+
+
+def answer_in(status: Known[MemberStatus] | Unknown) -> MemberStatus | None:
+    if isinstance(status, Known):
+        return status.value
+    return status.answer if isinstance(status, DoesNotRead) else None
+
+
+async def members_behind(
+    entrances: Sequence[Entrance], connection: ClusterConnection
+) -> tuple[MemberEntry, ...]:
+    """Those that a proxy shows. Their names and their own URLs are not known."""
+    metrics = await metrics_behind(entrances, connection, ANSWER_SECONDS)
+    return tuple(
+        MemberEntry(member_id, "", (), (entrances[0].url,), is_learner)
+        for member_id, is_learner in known_to(entrances, metrics).items()
+    )
 
 
 async def require_permission(connection: ClusterConnection) -> None:
@@ -137,36 +160,11 @@ def names_of(members: tuple[MemberEntry, ...]) -> dict[int, str]:
     }
 
 
-def strays(members: tuple[MemberEntry, ...], statuses: Statuses) -> Iterator[str]:
-    """A row for each given endpoint that does not lead to a member of this cluster."""
+def strays(members: tuple[MemberEntry, ...], answering: Mapping[str, int | None]) -> Iterator[str]:
+    """A row for each given endpoint that does not lead to a member of this cluster. `answering`:
+    the ID that answers at each."""
     ids = {entry.id for entry in members}
     advertised = {url for entry in members for url in entry.client_urls}
-    for url, status in statuses:
-        if (
-            status.value.member_id not in ids
-            if isinstance(status, Known)
-            else url not in advertised
-        ):
+    for url, member_id in answering.items():
+        if url not in advertised if member_id is None else member_id not in ids:
             yield url
-
-
-async def way_to(entry: MemberEntry) -> Endpoint:
-    """Its client URL. If that names its own machine, or a host that is unknown here, the address at
-    which the other members reach it, with the port for clients."""
-    client = Endpoint.parse(entry.client_urls[0])
-    peer = Endpoint.parse(next(iter(entry.peer_urls), entry.client_urls[0]))
-    if is_own_machine(client.host):
-        return client if is_own_machine(peer.host) else replace(client, host=peer.host)
-    if peer.host != client.host and not await can_resolve(client) and await can_resolve(peer):
-        return replace(client, host=peer.host, name=client.host)
-    return client
-
-
-async def can_resolve(endpoint: Endpoint) -> bool:
-    """Whether this machine finds an address for the host."""
-    loop = asyncio.get_running_loop()
-    try:
-        await loop.getaddrinfo(endpoint.host, endpoint.port)
-    except OSError:
-        return False
-    return True

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
@@ -12,19 +13,21 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
+from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberList, MemberStatus
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import earlier, retired
-from etcdpilot.model.spec.cluster import Roster
+from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
+from etcdpilot.model.state.observation import EtcdObservation, HostObservation, LoginRefused
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.returned import BEFORE, OfFormerCluster
+from etcdpilot.model.state.standing import DoesNotRead, Inquiry, Port, Signs, Standing
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:  # with gRPC
     from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.model.state.entrances import Entrance
 
 # `status` must answer within a second. A command that changes the cluster waits longer, because it
 # must not take a slow member for one that is down. Distant members get more time: connecting, the
@@ -33,7 +36,7 @@ ANSWER_SECONDS, DECIDING_SECONDS = 0.7, 3.0
 CROSSINGS, LONGEST_SECONDS = 8, 6.0
 LOGIN_SECONDS = 2.0  # etcd makes checking a password slow on purpose
 SILENT = Unknown(NoAnswer.SILENT.value, kind=NoAnswer.SILENT)
-NO_LEADER = Unknown(NoAnswer.NO_LEADER.value, kind=NoAnswer.NO_LEADER)
+HIDDEN_BY_PROXY = Unknown("a gRPC proxy answers with a list of its own")
 
 
 async def ask(connection: ClusterConnection, patience: float = ANSWER_SECONDS) -> EtcdObservation:
@@ -145,6 +148,7 @@ async def ask_all(
     return EtcdObservation(members, statuses, raised)
 
 
+Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
 Statuses = tuple[tuple[str, Known[MemberStatus] | Unknown], ...]
 
 
@@ -193,6 +197,12 @@ async def listed(
         return unanswered(error)
     if as_hex(answer.header.cluster_id) in connection.former_ids:
         return Unknown(f"only members {BEFORE} answer")
+    return entries_in(answer)
+
+
+def entries_in(answer: MemberList) -> Known[tuple[MemberEntry, ...]] | Unknown:
+    if not answer.header.cluster_id and not any(each.id for each in answer.members):
+        return HIDDEN_BY_PROXY
     # A new member returns an empty list until it has a quorum for the first time.
     return Known(answer.members) if answer.members else Unknown("it has not had a quorum yet")
 
@@ -247,7 +257,7 @@ async def status_then_read(
     if answer.is_learner:
         return Known(answer)
     if not answer.leader:
-        return NO_LEADER
+        return without_leader(answer)
     try:
         await read_a_key(pinned, within)
     except ClusterFailed as error:
@@ -335,13 +345,19 @@ async def own_status(pinned: CoreClient, within: float) -> MemberStatus:
 
 def unread(answer: MemberStatus, read: ClusterFailed) -> Unknown:
     if not answer.leader:
-        return NO_LEADER
-    return Unknown(f"it runs, but reads fail: {cause_of(read)}")
+        return without_leader(answer)
+    return DoesNotRead(f"it runs, but reads fail: {cause_of(read)}", answer=answer)
+
+
+def without_leader(answer: MemberStatus) -> DoesNotRead:
+    return DoesNotRead(NoAnswer.NO_LEADER.value, kind=NoAnswer.NO_LEADER, answer=answer)
 
 
 def unanswered(error: ClusterFailed) -> Unknown:
     failures = error.failures if isinstance(error, EtcdError) else ()
-    return Unknown(cause_of(error), error.advice, failures[-1].kind if failures else None)
+    last = failures[-1] if failures else None
+    kind = (last.kind or (NoAnswer.TLS_FAILED if last.tls else None)) if last else None
+    return Unknown(cause_of(error), error.advice, kind)
 
 
 def cause_of(error: ClusterFailed) -> str:
@@ -356,18 +372,109 @@ def patience_with(recorded: RecordedState) -> float:
     return DECIDING_SECONDS if recorded.formed else ANSWER_SECONDS
 
 
-def membership(roster: Roster, observed: EtcdObservation, recorded: RecordedState) -> Membership:
-    """The members by their names in the cluster file. If none answers, those in the state
-    directory."""
-    if not isinstance(observed.members, Known):
-        remembered = (
-            [called(roster, *member) for member in recorded.member_ids] if recorded.formed else []
-        )
-        states = dict.fromkeys(remembered, MemberState.DOWN)
-    else:
-        states = {roster.name_of(each): state_of(each, observed) for each in observed.members.value}
+def membership(
+    roster: Roster,
+    observed: EtcdObservation,
+    recorded: RecordedState,
+    inquiry: Inquiry | None = None,
+) -> Membership:
+    """The members by their names in the cluster file. Without an `inquiry`, it is not known why
+    silent members are silent."""
+    entries = known_members(roster, observed, recorded)
+    inquiry = inquiry or first_inquiry(roster, observed, recorded)
+    is_listed = isinstance(observed.members, Known)
+    states = {
+        name: state_of(entry, observed if is_listed else None) for name, entry in entries.items()
+    }
     voting = (name for name in observed.refusing if states.get(name) is MemberState.DOWN)
-    return Membership.from_states(states | dict.fromkeys(voting, MemberState.VOTING))
+    states |= dict.fromkeys(voting, MemberState.VOTING)
+    # A member that answers when nobody gives the list may belong to another cluster.
+    trusted = is_listed or not inquiry.is_listed
+    standings = {
+        name: each if trusted or each is not Standing.WORKING else Standing.UNSEEN
+        for name, each in inquiry.standings.items()
+        if name in states
+    }
+    return replace(
+        Membership.from_states(states),
+        standings=tuple(standings.items()),
+        is_proven=trusted and inquiry.proves_quorum,
+        is_listed=inquiry.is_listed,
+    )
+
+
+def first_inquiry(
+    roster: Roster,
+    observed: EtcdObservation,
+    recorded: RecordedState,
+    hosts: Hosts = (),
+    entrances: tuple[Entrance, ...] = (),
+) -> Inquiry:
+    """What the answers and the hosts say, without further questions."""
+    processes = {name: host.value.runs for name, host in hosts if isinstance(host, Known)}
+    signs = first_signs(known_members(roster, observed, recorded), observed, entrances)
+    return Inquiry(
+        {name: replace(each, has_process=processes.get(name)) for name, each in signs.items()},
+        entrances,
+    )
+
+
+def known_members(
+    roster: Roster, observed: EtcdObservation, recorded: RecordedState
+) -> dict[str, MemberEntry]:
+    """By name. If no member gives the list, those that were found or recorded before."""
+    if isinstance(observed.members, Known):
+        return {roster.name_of(each): each for each in observed.members.value}
+    found = [(each.name, each.id) for each in roster.entries if each.id]
+    remembered = {}
+    for name, member_id in found or (recorded.member_ids if recorded.formed else ()):
+        entry = roster.entry(name) or RosterEntry(name, (), ())
+        remembered[called(roster, name, member_id)] = MemberEntry(
+            int(member_id, 16), name, entry.peer_urls, entry.client_urls, entry.is_learner
+        )
+    return remembered
+
+
+def first_signs(
+    entries: Mapping[str, MemberEntry], observed: EtcdObservation, entrances: Sequence[Entrance]
+) -> dict[str, Signs]:
+    """What the answers say of each member. They are found by ID, because another member may answer
+    at its address."""
+    answers = {
+        each.status.member_id: Signs(answer=each.status, reads=each.reads, is_indirect=True)
+        for entrance in entrances
+        for each in entrance.sightings
+    }
+    for status in own_answers(observed):
+        if isinstance(status, Known):
+            answers[status.value.member_id] = Signs(answer=status.value, reads=True)
+        elif isinstance(status, DoesNotRead) and status.answer is not None:
+            answers[status.answer.member_id] = Signs(answer=status.answer)
+
+    def of(name: str, entry: MemberEntry) -> Signs:
+        if entry.id in answers:
+            return replace(answers[entry.id], is_voter=not entry.is_learner)
+        status = observed.status(name)
+        kind = status.kind if isinstance(status, Unknown) else None
+        is_taken = kind is NoAnswer.OTHER_PROGRAM or isinstance(
+            status, Known | DoesNotRead | OfFormerCluster
+        )
+        return Signs(
+            is_voter=not entry.is_learner,
+            never_started=not entry.client_urls and entry.name in ("", as_hex(entry.id)),
+            reads=name in observed.refusing,
+            refuses_login=name in observed.refusing,
+            refuses_tls=kind is NoAnswer.TLS_FAILED,
+            client_port=Port.TAKEN if is_taken else Port.NOT_ASKED,
+        )
+
+    return {name: of(name, entry) for name, entry in entries.items()}
+
+
+def own_answers(observed: EtcdObservation) -> list[Known[MemberStatus] | Unknown]:
+    """Without those of endpoints that are called by their URL: they are the address of no member,
+    and another one may answer there next time."""
+    return [status for name, status in observed.statuses if "://" not in name]
 
 
 def called(roster: Roster, name: str, member_id: str) -> str:
@@ -377,11 +484,11 @@ def called(roster: Roster, name: str, member_id: str) -> str:
     return retired(name) if replaced else name
 
 
-def state_of(entry: MemberEntry, observed: EtcdObservation) -> MemberState:
+def state_of(entry: MemberEntry, observed: EtcdObservation | None) -> MemberState:
     """Found by its ID, because another member may answer at its address."""
-    answers = any(
+    answers = observed is not None and any(
         isinstance(status, Known) and status.value.member_id == entry.id
-        for _, status in observed.statuses
+        for status in own_answers(observed)
     )
     if entry.is_learner:
         return MemberState.LEARNING if answers else MemberState.ADDED

@@ -2,69 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
-import ssl
 from collections import defaultdict
 from collections.abc import Mapping
-from datetime import UTC, datetime
+from datetime import datetime
 
-from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.libs.values import dataclass
+from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.reports.evidence import Histogram, MemberMetrics
 from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.listeners import MONTHS
 
-LARGEST = 8 * 2**20
-STATUS = re.compile(r"HTTP/\S+ (\d{3})\b")
+HAS_LEADER = "etcd_server_has_leader"
+HEX_ID = re.compile("[0-9a-f]{1,16}")
 NOBODY = "0"  # etcd counts what it received before it knew from whom under this ID
-
-
-@dataclass(frozen=True, slots=True)
-class HttpAnswer:
-    """An answer over HTTP. `ahead`: seconds that the clock of the server is ahead of ours, by half
-    a second more or less."""
-
-    status: int
-    body: str
-    ahead: float | None = None
-
-
-async def get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None) -> HttpAnswer:
-    """Fetch a page. OSError or ValueError if there is no answer that can be read, or a very long
-    one."""
-    reader, writer = await asyncio.open_connection(
-        endpoint.host,
-        endpoint.port,
-        ssl=context if endpoint.secure else None,
-        server_hostname=(endpoint.name or endpoint.host) if endpoint.secure else None,
-        limit=LARGEST,
-    )
-    try:
-        # With version 1.0, the end of the page is the end of the connection.
-        writer.write(f"GET {path} HTTP/1.0\r\nHost: {endpoint.address}\r\n\r\n".encode())
-        head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-        seen = datetime.now(UTC)
-        body = await rest_of(reader)
-    except (asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
-        raise ValueError("its answer is not HTTP") from error
-    finally:
-        writer.transport.abort()
-    status = STATUS.match(head)
-    if status is None:
-        raise ValueError("its answer is not HTTP")
-    lines = (line.partition(":") for line in head.splitlines())
-    fields = {name.lower(): value.strip() for name, _, value in lines}
-    return HttpAnswer(int(status[1]), body, ahead_by(fields.get("date", ""), seen))
-
-
-async def rest_of(reader: asyncio.StreamReader) -> str:
-    try:
-        await reader.readexactly(LARGEST)
-    except asyncio.IncompleteReadError as end:
-        return end.partial.decode(errors="replace")
-    raise ValueError("its answer is very long")
 
 
 def ahead_by(date: str, seen: datetime) -> float | None:
@@ -135,11 +86,19 @@ def read_metrics(body: str) -> MemberMetrics:
             for labels, value in series["grpc_server_msg_received_total"].items()
             if 'grpc_service="etcdserverpb.' in labels
         ),
+        member_id=only_label(series["etcd_server_id"], "server_id", HEX_ID),
+        version=only_label(series["etcd_server_version"], "server_version", RELEASE),
+        has_leader=values[HAS_LEADER] > 0 if HAS_LEADER in values else None,
+        raft_index=whole(values, "etcd_server_proposals_committed_total"),
         compacted_revision=whole(values, "etcd_debugging_mvcc_compact_revision"),
     )
 
 
 WANTED = (
+    HAS_LEADER,
+    "etcd_server_id",
+    "etcd_server_version",
+    "etcd_server_proposals_committed_total",
     "process_start_time_seconds",
     "process_resident_memory_bytes",
     "process_cpu_seconds_total",
@@ -176,6 +135,11 @@ def round_trips(buckets: Mapping[str, float]) -> tuple[tuple[str, Histogram], ..
     for labels, value in buckets.items():
         by_member[label(labels, "To")][labels] = value
     return tuple((name, histogram(each)) for name, each in by_member.items())
+
+
+def only_label(series: Mapping[str, float], name: str, form: re.Pattern[str]) -> str:
+    """Of a metric that only carries a label. Empty without one of this form."""
+    return next(filter(form.fullmatch, (label(labels, name) for labels in series)), "")
 
 
 def label(labels: str, name: str) -> str:

@@ -15,23 +15,33 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.membership import Membership
-from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.observation import NOT_LISTED, EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.standing import Inquiry, Signs, Standing
+from etcdpilot.model.unreachable import NoAnswer
+from etcdpilot.observing.inquiry import inquire
 from etcdpilot.observing.listeners import certificate_end
-from etcdpilot.observing.members import ask, membership
+from etcdpilot.observing.members import ask, first_inquiry, membership
 
 Statuses = tuple[tuple[str, Known[MemberStatus] | Unknown], ...]
 Ends = Mapping[str, Known[datetime] | Unknown]
 
 
 async def look_at_status(
-    roster: Roster, connection: ClusterConnection, recorded: RecordedState
+    roster: Roster,
+    connection: ClusterConnection,
+    recorded: RecordedState,
 ) -> Status:
     """With a row for every member of the roster or the member list."""
-    observed, ends = await asyncio.gather(ask(connection), certificate_ends(connection))
+
+    async def answers() -> tuple[EtcdObservation, Inquiry]:
+        observed = await ask(connection)
+        return observed, await inquire(roster, connection, observed, recorded)
+
+    (observed, inquiry), ends = await asyncio.gather(answers(), certificate_ends(connection))
     plain = {name for name, endpoint in connection.endpoints.items() if not endpoint.secure}
     shown = {name: end for name, end in ends.items() if name not in plain}
-    return status_of(roster, observed, membership(roster, observed, recorded), shown, recorded)
+    return status_of(roster, observed, inquiry, shown, recorded)
 
 
 async def certificate_ends(connection: ClusterConnection) -> dict[str, Known[datetime] | Unknown]:
@@ -46,30 +56,33 @@ async def certificate_ends(connection: ClusterConnection) -> dict[str, Known[dat
 
 
 def status_of(
-    roster: Roster, observed: EtcdObservation, now: Membership, ends: Ends, recorded: RecordedState
+    roster: Roster,
+    observed: EtcdObservation,
+    inquiry: Inquiry | None,
+    ends: Ends,
+    recorded: RecordedState,
 ) -> Status:
+    inquiry = inquiry or first_inquiry(roster, observed, recorded)
+    now = membership(roster, observed, recorded, inquiry)
     entries = entries_by_name(roster, observed)
     names = list(dict.fromkeys((*roster.names, *entries)))
     statuses = {
-        name: status.value for name, status in observed.statuses if isinstance(status, Known)
+        name: status.value
+        for name, status in observed.statuses
+        if isinstance(status, Known) and name in names
     }
+    answers = {name: each.answer for name, each in inquiry.signs.items() if each.answer}
+    leaders = {as_hex(x.answer.leader) for x in inquiry.signs.values() if x.answer and x.reads}
     ids = dict(recorded.member_ids)
-    unlisted = "it answers, but the cluster does not list it as a member"
-    if isinstance(observed.members, Unknown):
-        unlisted = f"it answers, but the member list could not be read: {observed.members.why}"
     rows = tuple(
-        row(
-            roster.entry(name),
-            name,
-            now,
-            entries.get(name),
-            observed.status(name),
-            ends.get(name),
-            ids,
-            unlisted,
-        )
+        row(roster, name, now, entries.get(name), observed, inquiry, ends.get(name), ids)
         for name in names
     )
+    leader = next((name for name, each in statuses.items() if each.is_leader), None) or next(
+        (each.name for each in rows if each.id in leaders and each.works), None
+    )
+    rows = tuple(replace(each, is_leader=True) if each.name == leader else each for each in rows)
+    statuses |= answers
     if observed.alarms:  # each member repeats those of all members as its own errors
         rows = tuple(
             replace(each, errors=tuple(error for error in each.errors if "alarm:" not in error))
@@ -79,13 +92,14 @@ def status_of(
         name=roster.cluster,
         id=next((as_hex(each.cluster_id) for each in statuses.values()), None),
         revision=max((each.revision for each in statuses.values()), default=None),
-        leader=next((name for name, each in statuses.items() if each.is_leader), None),
+        leader=leader,
         quorum=now.quorum,
-        version=lowest(each.version for each in statuses.values()),
+        version=lowest(each.version for each in rows if each.version),
         members=rows,
         alarms=alarms_of(observed, roster),
         observed=observed,
         returned=observed.returned,
+        inquiry=inquiry,
     )
 
 
@@ -107,56 +121,101 @@ def entries_by_name(roster: Roster, observed: EtcdObservation) -> dict[str, Memb
 
 
 def row(
-    listed: RosterEntry | None,
+    roster: Roster,
     name: str,
     now: Membership,
     entry: MemberEntry | None,
-    status: Known[MemberStatus] | Unknown,
+    observed: EtcdObservation,
+    inquiry: Inquiry,
     ends: Known[datetime] | Unknown | None,
     ids: Mapping[str, str],
-    unlisted: str,
 ) -> MemberRow:
-    """`unlisted`: the error of a member that answers, but has no `entry` in the member list."""
+    listed, status = roster.entry(name), observed.status(name)
+    signs, standing = inquiry.signs.get(name, Signs()), now.standing_of(name)
     found = MemberRow(
         name=name,
-        id=ids.get(name),
-        state=now.state_of(name).value,
+        id=ids.get(name) or (listed and listed.id) or None,
+        state=now.word_for(name),
         peer_urls=listed.peer_urls if listed else (),
         client_urls=listed.client_urls if listed else (),
+        version=signs.version,
+        raft_index=signs.raft_index,
         certificate_expires=ends.value if isinstance(ends, Known) else None,
+        is_learner=name in now.learners,
+        works=standing.works,
     )
+    if not now.names and isinstance(status, Unknown) and status.kind is not NoAnswer.SILENT:
+        found = replace(found, state=Standing.UNSEEN.word, works=None)  # it may well be a member
     if entry is not None:
         urls = entry.client_urls or found.client_urls
         found = replace(found, id=as_hex(entry.id), peer_urls=entry.peer_urls, client_urls=urls)
-    if isinstance(status, Unknown):
-        return replace(found, errors=(why_silent(status, listed, entry),))
-    answer, errors = status.value, list(status.value.errors)
-    if entry is None:
-        errors.append(unlisted)
+    answer = signs.answer or (status.value if isinstance(status, Known) and not entry else None)
+    if answer is not None:
+        found = with_answer(found, answer, is_listed=entry is not None)
+    if standing is Standing.INDIRECT:
+        return found
+    if answer is None or standing.runs_in_vain:
+        why = why_silent(status, listed, entry)
+        why = in_words(standing, signs, why, has_quorum=now.quorum.holds)
+        # A cluster file says that this machine should reach every member.
+        is_found = any(each.id for each in roster.entries)
+        is_expected = standing.is_out_of_reach and now.quorum.holds and is_found
+        return replace(found, note=why) if is_expected else replace(found, errors=(why,))
+    errors = list(found.errors)
+    if entry is None and isinstance(observed.members, Unknown):
+        errors.append(f"it answers, but the member list could not be read: {observed.members.why}")
+    elif entry is None:
+        errors.append("it answers, but the cluster does not list it as a member")
     if isinstance(ends, Unknown):
         errors.append(f"its certificate could not be read: {ends.why}")
+    return replace(found, errors=tuple(errors))
+
+
+def with_answer(found: MemberRow, answer: MemberStatus, *, is_listed: bool) -> MemberRow:
+    """A member without a majority may still call itself the leader."""
     return replace(
         found,
-        id=found.id if entry else as_hex(answer.member_id),
+        id=found.id if is_listed else as_hex(answer.member_id),
         version=answer.version,
         db_size=answer.db_size,
         db_size_in_use=answer.db_size_in_use,
-        is_leader=answer.is_leader,
+        is_leader=answer.is_leader and bool(found.works or not is_listed),
         raft_term=answer.raft_term,
         raft_index=answer.raft_index,
         applied_index=answer.raft_applied_index,
-        errors=tuple(errors),
+        errors=answer.errors,
     )
 
 
-def why_silent(status: Unknown, listed: RosterEntry | None, entry: MemberEntry | None) -> str:
+def why_silent(
+    status: Known[MemberStatus] | Unknown, listed: RosterEntry | None, entry: MemberEntry | None
+) -> str:
     """Why a member has no status. The member list may explain it better than a failed
     connection."""
     if entry is not None and not entry.name:
         return "it was added to the cluster and has never started"
     if entry is not None and listed is None:
         return "it is a member of the cluster, but the cluster file does not name it"
-    return status.why
+    if isinstance(status, Known):
+        return f"another etcd answers at its address (ID {as_hex(status.value.member_id)})"
+    return "it has no address of its own" if status == NOT_LISTED else status.why
+
+
+def in_words(standing: Standing, signs: Signs, why: str, *, has_quorum: bool) -> str:
+    """`why`: what the request from this machine has met."""
+    if standing is Standing.HIDDEN:
+        return f"the other members are connected to it, but from here: {why}"
+    if standing is Standing.UNSEEN:
+        return f"it is not known whether it works; from here: {why}"
+    if standing is Standing.SILENT and signs.is_connected is False:
+        return f"{why}, and no other member is connected to it"
+    if standing is not Standing.NO_LEADER:
+        return why
+    index = signs.answer.raft_index if signs.answer else signs.raft_index
+    state = (
+        "it runs, but has no leader, unlike the others" if has_quorum else NoAnswer.NO_LEADER.value
+    )
+    return f"{state} (Raft index {index})" if index else state
 
 
 def lowest(versions: object) -> str | None:

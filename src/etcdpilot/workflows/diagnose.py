@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
@@ -22,6 +22,7 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.observing.certificates_here import THIS_MACHINE
@@ -30,6 +31,7 @@ from etcdpilot.observing.consumers import consumers_in, files_here, is_here, pro
 from etcdpilot.observing.evidence import look_at_members
 from etcdpilot.observing.external import require_permission
 from etcdpilot.observing.external_certificates import look_at_external_certificates
+from etcdpilot.observing.members import first_inquiry, known_members, membership
 from etcdpilot.observing.served_certificates import ports_of
 from etcdpilot.rendering.running import command_line_options
 from etcdpilot.workflows.external import open_endpoints
@@ -78,10 +80,12 @@ async def diagnose_external_cluster(
             unseen_certificates=report.gaps,
             certificates_at=evidence.now,
         )
+    entrances = {each.url for each in evidence.entrances}  # they may lead to another machine
     here = [
         each
         for each in evidence.members
         if each.url.startswith("http") and is_here(Endpoint.parse(each.url).host)
+        if each.url not in entrances
     ]
     files = dict(files_here())
     evidence = replace(
@@ -132,8 +136,25 @@ def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
 async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.NONE) -> Diagnosis:
     """What the members of a cluster file say, without a look at their hosts: quick, and without
     logins."""
+    from etcdpilot.observing.recorded_state import remember_identity
+
     evidence = await ask_members(context.connection, context.wanted.roster, effort=effort)
+    recorded = remember_identity(context.identity)
+    evidence = with_recorded_members(evidence, context.wanted.roster, recorded)
     return diagnosis_of(replace(evidence, managed=True))
+
+
+def with_recorded_members(
+    evidence: ClusterEvidence, roster: Roster, recorded: RecordedState
+) -> ClusterEvidence:
+    """Without a quorum, members that run may give no member list. The records tell who is in it."""
+    if isinstance(evidence.entries, Known) or not any(
+        standing(each, evidence).runs_in_vain for each in evidence.members
+    ):
+        return evidence
+    entries = known_members(roster, EtcdObservation(evidence.entries, ()), recorded)
+    members = (replace(each, entry=entries.get(each.name)) for each in evidence.members)
+    return replace(evidence, members=tuple(members))
 
 
 async def diagnose_cluster(
@@ -173,7 +194,7 @@ async def diagnose_cluster(
     every_host = dict(found) | {machine.name: host for machine, host in old_hosts.items()}
     texts = {name: {file.path: file.text for file in host.files} for name, host in found}
     evidence = replace(
-        evidence,
+        with_recorded_members(evidence, context.wanted.roster, recorded),
         managed=True,
         hosts=tuple(with_log(context.wanted, with_cause(name, host)) for name, host in hosts),
         consumers=tuple(x for name, each in texts.items() for x in consumers_in(name, each)),
@@ -195,13 +216,13 @@ def observation_of(
     roster: Roster, evidence: ClusterEvidence, hosts: Hosts, recorded: RecordedState
 ) -> Observation:
     """As for a plan: a member counts as running if it answers a read."""
-    from etcdpilot.model.state.observation import EtcdObservation, Observation
-    from etcdpilot.observing.members import membership
+    from etcdpilot.model.state.observation import Observation
 
     statuses = tuple((each.name, agreed_status(each)) for each in evidence.members)
     alarms = evidence.alarms.value if isinstance(evidence.alarms, Known) else ()
     etcd = EtcdObservation(evidence.entries, statuses, alarms)
-    return Observation(hosts, etcd, membership(roster, etcd, recorded))
+    inquiry = first_inquiry(roster, etcd, recorded, hosts)
+    return Observation(hosts, etcd, membership(roster, etcd, recorded, inquiry))
 
 
 def agreed_status(member: MemberEvidence) -> Known[MemberStatus] | Unknown:

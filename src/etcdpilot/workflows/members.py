@@ -129,7 +129,7 @@ async def id_to_replace(name: str, file: CurrentFile, host: str | None) -> str:
     if now and now.retire:
         # The new member may vote already. Then only another host means that it is to be replaced.
         is_repeated = state == "voting" and host in (None, now.host)
-        if is_repeated or state not in ("voting", "down"):
+        if is_repeated or not (row and row.is_voter):
             return now.retire
     if row and row.id and state != "absent":
         return row.id

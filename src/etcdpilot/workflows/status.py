@@ -9,10 +9,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.glance import worst_at_a_glance
-from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.status import Backups, Status
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.backups import interval_of
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import remember_identity
@@ -21,24 +23,89 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
 from etcdpilot.workflows.external import open_members
-from etcdpilot.workflows.returned import answering_on_left_hosts
+from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts
 
 if TYPE_CHECKING:
+    from etcdpilot.model.findings import Finding
     from etcdpilot.model.reports.health import Health
+    from etcdpilot.model.spec.cluster import Roster
+    from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.model.state.rotation import Rotation
     from etcdpilot.workflows.opening import ClusterContext
 
 
-async def status_of_cluster(context: ClusterContext) -> Status:
-    """The state of all members, within a second even if some are down."""
+async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False) -> Status:
+    """The state of all members, in about a second even if some are down. `with_hosts`: also look at
+    the hosts of stopped members, because one that has lost its data must not be started."""
     recorded = remember_identity(context.identity)
     found, elsewhere = await asyncio.gather(
         look_at_status(context.wanted.roster, context.connection, recorded),
         answering_on_left_hosts(context),
     )
     found = replace(found, returned=(*found.returned, *elsewhere))
+    if with_hosts and (stopped := to_look_up(found, context)):
+        found = await with_hosts_of(stopped, found, context)
     worst = worst_at_a_glance(found, context.clock.now(), managed=True)
+    if with_hosts and not recorded.formed and not found.quorum.voters and not found.is_missing:
+        worst = await of_another_state_directory(context) or worst
     return replace(found, backups=known_backups(context), worst=worst)
+
+
+async def of_another_state_directory(context: ClusterContext) -> Finding | None:
+    """Something listens at the addresses of a cluster that is not recorded here. The hosts tell
+    whose it is."""
+    from etcdpilot.diagnosing.cluster_state import refusal_finding
+    from etcdpilot.planning.checks.ownership import ownership_refusals
+    from etcdpilot.workflows.looking import look
+
+    inputs = await look(context, remember_identity(context.identity))
+    return next(map(refusal_finding, ownership_refusals(inputs)), None)
+
+
+def to_look_up(status: Status, context: ClusterContext) -> list[str]:
+    """Members that are not known to run, and whose machines answer at once."""
+    if status.inquiry is None or not context.wanted.has_hosts:
+        return []
+    standings, endpoints = status.inquiry.standings, context.connection.endpoints
+    return [
+        name
+        for name, signs in status.inquiry.signs.items()
+        if name in context.wanted.names and standings[name].is_gone and not signs.never_started
+        if signs.client_port.is_closed or (name in endpoints and endpoints[name].behind)
+    ]
+
+
+async def with_hosts_of(names: list[str], status: Status, context: ClusterContext) -> Status:
+    from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.model.state.observation import Observation
+    from etcdpilot.observing.cluster import look
+    from etcdpilot.observing.members import membership
+    from etcdpilot.observing.recorded_state import remember
+    from etcdpilot.planning.checks.data import lost_data
+
+    async def host_of(name: str) -> Known[HostObservation] | Unknown:
+        try:
+            async with asyncio.timeout(HOST_SECONDS):
+                return await look(context.wanted, name, (), context.hosts)
+        except TimeoutError:
+            return Unknown("it did not answer in time")
+
+    assert status.observed is not None and status.inquiry is not None
+    hosts = tuple(zip(names, await asyncio.gather(*map(host_of, names)), strict=True))
+    recorded, roster = remember(context.state, context.identity), context.wanted.roster
+    signs = dict(status.inquiry.signs)
+    for name, host in hosts:
+        if isinstance(host, Known):
+            signs[name] = replace(signs[name], has_process=host.value.runs)
+    now = membership(roster, status.observed, recorded, replace(status.inquiry, signs=signs))
+    observed = Observation(hosts, status.observed, now)
+    lost = lost_data(PlanningInput(context.wanted, observed, recorded, context.clock.now(), {}))
+    return replace(
+        status,
+        members=tuple(replace(row, state=now.word_for(row.name)) for row in status.members),
+        inquiry=replace(status.inquiry, signs=signs),
+        lost=tuple(lost.items()),
+    )
 
 
 def known_backups(context: ClusterContext) -> Backups:
@@ -61,9 +128,41 @@ async def health_of_cluster(context: ClusterContext) -> Health:
 
     from etcdpilot.applying.health import prove
 
-    return await prove(
+    health = await prove(
         context.connection, nonce=secrets.token_hex(8), former=context.wanted.former_names
     )
+    recorded = remember_identity(context.identity)
+    return await with_states(health, context.wanted.roster, context.connection, recorded)
+
+
+async def with_states(
+    health: Health, roster: Roster, connection: ClusterConnection, recorded: RecordedState
+) -> Health:
+    """A read that failed gets the state of its member. Members that cannot be reached one by one
+    fail no check, but are named."""
+    from etcdpilot.model.reports.health import Health, Proof, ProofOf
+
+    failed = any(each.what is ProofOf.READ and not each.holds for each in health.proofs)
+    if not failed and not any(each.is_entrance for each in connection.endpoints.values()):
+        return health
+    status = await look_at_status(roster, connection, recorded)
+    standings = status.inquiry.standings if status.inquiry else {}
+    rows = {row.name: row for row in status.members if row.name in standings}
+    apart = tuple(x for x, row in rows.items() if standings[x].is_out_of_reach and not row.errors)
+    reads = {each.where: each for each in health.proofs if each.what is ProofOf.READ}
+    for name, row in rows.items():
+        if name in apart:
+            reads.pop(name, None)
+        elif row.errors and not (name in reads and reads[name].holds):
+            reads[name] = Proof(ProofOf.READ, name, False, f"{row.state}: {row.errors[0]}")
+    others = [each for each in health.proofs if each.what is not ProofOf.READ]
+    if apart and len(rows) - len(apart) < 2:  # nothing was compared
+        others = [each for each in others if each.what is not ProofOf.SAME_DATA]
+    unchecked = (
+        f"a read from {listed(apart)}, and the data there: no direct connection from here.",
+        *(each.sentence for each in status.entrances),
+    )
+    return Health((*reads.values(), *others), (" ".join(unchecked),) if apart else ())
 
 
 NOTHING_RECORDED = RecordedState(token="", cluster_id="", member_ids=())
@@ -82,8 +181,9 @@ async def health_of_external_cluster(config: ClientConfig) -> Health:
 
     from etcdpilot.applying.health import prove
 
-    async with open_members(config) as (_, connection):
-        return await prove(connection, nonce=secrets.token_hex(8))
+    async with open_members(config) as (found, connection):
+        health = await prove(connection, nonce=secrets.token_hex(8))
+        return await with_states(health, found.roster, connection, NOTHING_RECORDED)
 
 
 @dataclass(frozen=True, slots=True)

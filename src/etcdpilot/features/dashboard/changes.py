@@ -6,10 +6,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.state.standing import Standing
+
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
 
 MOST = 500
+CLAUSES = {
+    each.word: each.clause
+    for each in (Standing.NO_LEADER, Standing.STALLED, Standing.REFUSES_LOGIN)
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +42,10 @@ class Watchbook:
             self.noticed = [*self.noticed, *happened(before, now, at)][-MOST:]
 
 
+def before_it(state: str) -> str:
+    return f"its state was: {state}" if state in CLAUSES else f"was {state}"
+
+
 def happened(before: Status, now: Status, at: float) -> Iterator[Happening]:
     if now.leader != before.leader:
         if now.leader is None:
@@ -54,8 +64,8 @@ def happened(before: Status, now: Status, at: float) -> Iterator[Happening]:
             yield Happening(
                 at,
                 "member",
-                f"{row.name} is {row.state}, and was {earlier.state}",
-                row.state == "down",
+                f"{row.name} {CLAUSES.get(row.state, f'is {row.state}')}, and {before_it(earlier.state)}",
+                row.is_voter and not row.is_fine and row.state != "voting",
             )
         elif earlier.version and row.version and earlier.version != row.version:
             yield Happening(

@@ -90,9 +90,9 @@ class Watching:
     async def view(self) -> View:
         from etcdpilot.features.top.activity import activity
         from etcdpilot.features.top.rates import used_by, view_of
-        from etcdpilot.features.top.sampling import take_sample
+        from etcdpilot.features.top.sampling import take_sample, with_status
 
-        now = await take_sample(self._context.connection)
+        now = await with_status(await take_sample(self._context.connection), self._context)
         self._samples.append(now)
         self._note_size(now.at.timestamp(), used_by(now))
         return view_of(

@@ -16,9 +16,11 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberMetrics
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.state.standing import Standing
 
 if TYPE_CHECKING:
     from etcdpilot.diagnosing.forecast import Sizes
+    from etcdpilot.model.reports.status import MemberRow
 
 MOST = 0.99  # of the writes to a disk
 
@@ -28,7 +30,7 @@ class MemberView:
     """Times in seconds, sizes in bytes, requests a second. None: unknown."""
 
     name: str
-    state: str  # leader, voting, learner, down, no leader
+    state: str  # leader, voting, learner, or the word of a `Standing`
     why: str = ""  # it does not work
     read: float | None = None
     log: float | None = None  # 99 of 100 writes to the log took no longer
@@ -80,11 +82,20 @@ def view_of(
         for each in now.members
         if not (isinstance(each.status, Known) and each.status.value.is_learner)
     ]
+    quorum = Quorum(len(voters), sum(isinstance(each.read, Known) for each in voters))
+    if now.status is not None:
+        measured = {each.name: each for each in members}
+        members = tuple(
+            with_state(measured.get(row.name), row)
+            for row in now.status.members
+            if row.name in measured or row.state != "absent"
+        )
+        quorum = now.status.quorum
     quota = min((each.quota for each in members if each.quota), default=DEFAULT_QUOTA)
     return View(
         name,
         now.at,
-        Quorum(len(voters), sum(isinstance(each.read, Known) for each in voters)),
+        quorum,
         " and ".join(sorted({each.version for each in statuses})),
         members,
         requests_between(earlier, now),
@@ -96,9 +107,21 @@ def view_of(
     )
 
 
+def with_state(measured: MemberView | None, row: MemberRow) -> MemberView:
+    """The state as `status` has decided it. Nothing is measured through a load balancer."""
+    view = measured or MemberView(row.name, "", size=row.db_size, used=row.db_size_in_use)
+    answers = row.state in ("voting", "learning")
+    state = "learner" if row.state == "learning" else row.state
+    return replace(
+        view,
+        state="leader" if row.is_leader and answers else state,
+        why="" if answers else next(iter(row.errors), ""),
+    )
+
+
 def member_view(member: MemberSample, earlier: TopSample, now: TopSample) -> MemberView:
     if isinstance(member.status, Unknown):
-        return MemberView(member.name, "down", member.status.why)
+        return MemberView(member.name, Standing.SILENT.word, member.status.why)
     status = member.status.value
     state = "voting"
     if status.is_leader:
@@ -107,7 +130,8 @@ def member_view(member: MemberSample, earlier: TopSample, now: TopSample) -> Mem
         state = "learner"
     why = ""
     if isinstance(member.read, Unknown) and not status.is_learner:
-        state, why = "no leader" if not status.leader else "does not read", member.read.why
+        state = (Standing.STALLED if status.leader else Standing.NO_LEADER).word
+        why = member.read.why
     view = MemberView(
         member.name,
         state,

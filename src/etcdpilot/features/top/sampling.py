@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter, deque
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -13,15 +14,18 @@ from etcdpilot.libs.snapshot.sizes import group_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.observing.evidence import context_of, page, read_page, status_or_denial
+from etcdpilot.observing.evidence import status_or_denial
 from etcdpilot.observing.members import cause_of, read_a_key
 from etcdpilot.observing.metrics import read_metrics
+from etcdpilot.observing.pages import context_of, page, read_page
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.model.etcd.answers import MemberStatus
     from etcdpilot.model.reports.evidence import MemberMetrics
+    from etcdpilot.model.reports.status import Status
+    from etcdpilot.workflows.opening import ClusterContext
 
 ANSWER_SECONDS = 1.5
 COUNTED_SECONDS = 10
@@ -42,6 +46,7 @@ class MemberSample:
 class TopSample:
     at: datetime
     members: tuple[MemberSample, ...]
+    status: Status | None = None  # only if a member does not work, or is behind an entrance
 
     def member(self, name: str) -> MemberSample | None:
         return next((each for each in self.members if each.name == name), None)
@@ -62,6 +67,26 @@ async def take_sample(connection: ClusterConnection) -> TopSample:
 
     members = await asyncio.gather(*(of(name) for name in sorted(connection.endpoints)))
     return TopSample(datetime.now(UTC), tuple(members))
+
+
+async def with_status(sample: TopSample, context: ClusterContext) -> TopSample:
+    """The states of the members, unless all have answered for themselves."""
+    from etcdpilot.observing.recorded_state import remember_identity
+    from etcdpilot.observing.status import look_at_status
+
+    roster, connection = context.wanted.roster, context.connection
+    reading = {
+        each.name
+        for each in sample.members
+        if isinstance(each.status, Known)
+        and (isinstance(each.read, Known) or each.status.value.is_learner)
+    }
+    if reading >= {*connection.endpoints, *roster.names} and not any(
+        each.is_entrance for each in connection.endpoints.values()
+    ):
+        return sample
+    status = await look_at_status(roster, connection, remember_identity(context.identity))
+    return replace(sample, status=status)
 
 
 async def timed_read(pinned: CoreClient) -> Known[float] | Unknown:

@@ -64,7 +64,7 @@ def member_lines(view: View, width: int) -> Iterator[Text]:
     name = max(6, *(len(clean(member.name)) for member in view.members))
     columns = (
         Column("MEMBER", name, lambda each: (clean(each.name), "")),
-        Column("STATE", 9, lambda each: (each.state, GOOD if each.works else BAD)),
+        Column("STATE", 13, lambda each: (each.state, GOOD if each.works else BAD)),
         Column("READ", -8, lambda each: (latency(each.read), "")),
         Column("LOG", -8, lambda each: timed(each.log, RECOMMENDED_SYNC)),
         Column("COMMIT", -8, lambda each: timed(each.commit, RECOMMENDED_COMMIT)),

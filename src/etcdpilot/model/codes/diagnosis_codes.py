@@ -37,8 +37,9 @@ DIAGNOSES: dict[str, Explanation] = {
         + ".",
     ),
     "CLU-004": Explanation(
-        "A member is down",
-        "A member of the cluster does not answer, and no other member has a connection to it.",
+        "A member is down or unreachable",
+        "A member does not answer, and takes no part in the cluster. It is called down only if its host or its "
+        "ports show that it does not run.",
         "The cluster survives fewer failures. With three members, one more failure stops all writes.",
         "Start it with "
         + Command("apply")
@@ -181,9 +182,9 @@ DIAGNOSES: dict[str, Explanation] = {
         + ". If the host hangs at boot because it waits for etcd, this command also lets the boot continue.",
     ),
     "CLU-026": Explanation(
-        "A member does not answer reads",
-        "The member runs, but does not keep up with the majority. Often its disk hangs. Its health checks and its metrics "
-        "may still look good.",
+        "A member has no leader, or does not answer reads",
+        "The member runs, but is cut off from the majority, or does not keep up with it. Often its disk hangs. Its "
+        "health checks and its metrics may still look good.",
         "Clients that use it get errors, and the cluster survives fewer failures.",
         "Look at its host: `dmesg` shows errors of the disk. Then check its connection to the other members.",
     ),
@@ -210,6 +211,12 @@ DIAGNOSES: dict[str, Explanation] = {
         "The member answers etcdpilot, but not at a client URL that it has in the member list.",
         "Clients that take their endpoints from the member list fail, such as Patroni and `etcdctl --cluster`.",
         "If it is a warning, correct `advertise-client-urls`. If it is a note, the URL may work from other machines.",
+    ),
+    "CLU-030": Explanation(
+        "An endpoint is a load balancer, a proxy or a forwarded port",
+        "No member advertises this endpoint. Several members answer there, or one whose own URL cannot be reached.",
+        "The cluster is not affected. Checks and changes that need a connection to each member may not be possible.",
+        "Nothing. For those, run the command where the client URLs of the members can be reached.",
     ),
     "DATA-001": Explanation(
         "A member has lost its data",

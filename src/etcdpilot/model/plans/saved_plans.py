@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any
 
 from etcdpilot.model.advice import mention
@@ -156,5 +156,5 @@ def comparable(planned: PlannedStep) -> tuple[object, ...]:
 
 def without_reason(step: Step) -> tuple[object, ...]:
     """The step without its explanation, which may be worded differently the second time."""
-    fields = step.__dataclass_fields__
-    return (type(step), *(getattr(step, name) for name in fields if name != "because"))
+    names = (each.name for each in fields(step) if each.compare)
+    return (type(step), *(getattr(step, name) for name in names if name != "because"))

@@ -5,14 +5,18 @@ Nothing in it is a key, a value of a key, or a secret.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
+from etcdpilot.model.state.standing import Port, Signs
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+    from collections.abc import Sequence
     from datetime import datetime
 
     from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
@@ -24,6 +28,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.status import Backups
     from etcdpilot.model.state.auth_differences import AuthDifferences
+    from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.model.state.returned import ReturnedMember
 
@@ -87,6 +92,32 @@ class MemberMetrics:
     processor: float = 0.0  # seconds of processor time
     requests: tuple[tuple[str, int], ...] = ()  # by method of gRPC
     compacted_revision: int | None = None
+    member_id: str = ""  # hex; of the member that they come from
+    version: str = ""
+    has_leader: bool | None = None
+    raft_index: int | None = None
+
+
+def with_reports(
+    signs: Signs, member_id: int, pages: Sequence[MemberMetrics], others: Sequence[Signs]
+) -> Signs:
+    """With what its own metrics and those of the other members say of a member that gives no
+    status. A member lists no peer that it has never reached."""
+    own_id = as_hex(member_id)
+    reports = [
+        dict(each.connected).get(own_id, False)
+        for each in pages
+        if each.member_id != own_id and (each.connected or each.has_leader is False)
+    ]
+    reports += [
+        True for x in others if x.answer and x.proves_quorum and x.answer.leader == member_id
+    ]
+    signs = replace(signs, is_connected=any(reports) if reports else None)
+    own = next((each for each in pages if each.member_id == own_id), None)
+    if own is None:
+        return signs
+    version = own.version or signs.version
+    return replace(signs, has_leader=own.has_leader, version=version, raft_index=own.raft_index)
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +144,9 @@ class MemberEvidence:
     gateway: Known[GatewayAnswer] | Unknown = NOT_ASKED
     v2: Known[V2Store] | Unknown = NOT_ASKED
     addresses: Addresses = NO_OTHER_ADDRESSES
+    peer_port: Port = Port.NOT_ASKED  # asked only if it gives no status
+    is_indirect: bool = False  # its answers came through a load balancer or a proxy
+    signs: Signs | None = None  # if `status` has collected them, in place of all other questions
 
     @property
     def answers(self) -> bool:
@@ -194,6 +228,7 @@ class ClusterEvidence:
     certificates_at: datetime | None = None  # when certificates were last looked at
     unseen_certificates: tuple[str, ...] = ()  # which ones, and why
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
+    entrances: tuple[Entrance, ...] = ()
     admission: ClientAdmission = UNKNOWN_ADMISSION
 
     @property

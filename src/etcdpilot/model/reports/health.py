@@ -12,6 +12,7 @@ class ProofOf(StrEnum):
     """The checks whose results other code looks for."""
 
     SAME_DATA = "same data on all members that answer"
+    READ = "a read"
     LOG_IN = "log in to the host"
 
 
@@ -33,7 +34,10 @@ class Proof:
 
 @dataclass(frozen=True, slots=True)
 class Health:
+    """`unchecked`: what cannot be checked from this machine, through no fault of the cluster."""
+
     proofs: tuple[Proof, ...]
+    unchecked: tuple[str, ...] = ()
 
     @property
     def healthy(self) -> bool:

@@ -7,18 +7,26 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec.backups import LastBackup
 from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
+    from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.returned import ReturnedMember
+    from etcdpilot.model.state.standing import Inquiry
 
 
 @dataclass(frozen=True, slots=True)
 class MemberRow:
-    """One member. IDs in hex, sizes in bytes. `state` is a MemberState's word."""
+    """One member. IDs in hex, sizes in bytes. `state`: from `Membership.word_for`.
+
+    `works`: whether it takes part in the cluster; None if that is not known. `note`: why it cannot
+    be asked, if that is no fault of the cluster.
+    """
 
     name: str
     id: str | None
@@ -34,6 +42,18 @@ class MemberRow:
     applied_index: int | None = None
     certificate_expires: datetime | None = None
     errors: tuple[str, ...] = ()
+    is_learner: bool = False
+    works: bool | None = None
+    note: str = ""
+
+    @property
+    def is_voter(self) -> bool:
+        return not self.is_learner and self.state not in ("absent", "added", "learning")
+
+    @property
+    def is_fine(self) -> bool:
+        """It votes, and nothing is known against it."""
+        return not self.errors and self.is_voter and (self.state == "voting" or bool(self.note))
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,11 +107,25 @@ class Status:
     observed: EtcdObservation | None = None  # the answers that this was made from
     worst: Finding | None = None  # the worst thing that these answers tell
     returned: tuple[ReturnedMember, ...] = ()  # they answer with a former ID of this cluster
+    inquiry: Inquiry | None = None  # what was seen of members that gave no status
+    lost: tuple[tuple[str, str], ...] = ()  # members that must not start, and how their data is
+
+    @property
+    def entrances(self) -> tuple[Entrance, ...]:
+        return self.inquiry.entrances if self.inquiry else ()
+
+    @property
+    def is_missing(self) -> bool:
+        """Whether no cluster is known, and nothing listens at its addresses."""
+        answers = (each for _, each in (self.observed.statuses if self.observed else ()))
+        return self.quorum.voters == 0 and all(
+            isinstance(each, Unknown) and each.kind is NoAnswer.SILENT for each in answers
+        )
 
     @property
     def healthy(self) -> bool:
-        """Every member votes and answers without errors, and there is a leader."""
-        fine = all(row.state == "voting" and not row.errors for row in self.members)
+        """Every member votes without known errors, and there is a leader."""
+        fine = all(row.is_fine for row in self.members)
         return (
             fine
             and bool(self.members)

@@ -458,6 +458,7 @@ class RosterEntry:
     client_urls: tuple[str, ...]
     retire: str = ""  # hex ID of the member whose place it takes
     id: str = ""  # hex; of a member that was found in a member list
+    is_learner: bool = False  # according to that list
 
 
 PLAIN_NAME = re.compile(r"\w[\w.:@+-]*")

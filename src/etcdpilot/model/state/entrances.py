@@ -9,7 +9,6 @@ from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import MemberStatus
-    from etcdpilot.model.reports.evidence import MemberMetrics
 
 
 class EntranceKind(Enum):
@@ -38,13 +37,12 @@ class Sighting:
 
 @dataclass(frozen=True, slots=True)
 class Entrance:
-    """`name`: of the endpoint in the connection. `metrics`: of whichever members answered."""
+    """`name`: of the endpoint in the connection."""
 
     name: str
     url: str
     kind: EntranceKind
     sightings: tuple[Sighting, ...]
-    metrics: tuple[MemberMetrics, ...] = ()
     hides_members: bool = False  # it answers the request for the member list with its own
 
     @property
@@ -55,3 +53,21 @@ class Entrance:
     @property
     def sentence(self) -> str:
         return f"{self.url} is {self.kind.noun}."
+
+    @property
+    def limits(self) -> str:
+        """What can be checked through it, and what cannot."""
+        if self.hides_members:
+            return (
+                "It shows the quorum, the alarms, and the status of the members that answer. It hides the "
+                "member list, so a member that has failed may be missing here."
+            )
+        if self.is_shared:
+            return (
+                "It shows the quorum, the member list, the alarms, and the status of the members that it "
+                "chooses. Comparing data and defragmenting need a connection to each member."
+            )
+        return (
+            "It shows the quorum, the member list, the alarms, and one member. Of others that cannot be "
+            "reached, it shows only whether they are connected."
+        )

@@ -2,29 +2,57 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from dataclasses import field, replace
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.state.standing import Standing
 
 LAGGING = 1000  # log entries behind the most recent member
 
 
 class MemberState(Enum):
-    """The states of a member, from absent to voting."""
+    """The states of a member in a plan, from absent to voting."""
 
     ABSENT = "absent"  # not in the member list
     ADDED = "added"  # in the list as a learner, process never started
     LEARNING = "learning"  # a running learner, copying the log
     VOTING = "voting"  # a voter that answers
-    DOWN = "down"  # a voter that does not answer
+    DOWN = "down"  # a voter that a plan cannot use; its `Standing` says why
 
 
 @dataclass(frozen=True, slots=True)
 class Quorum:
-    """The majority arithmetic of a set of voters."""
+    """The majority arithmetic of a set of voters.
+
+    `answering`: the voters that work together. `hidden` of them have not told this machine so.
+    `leaderless` further ones run without a leader, and of `unseen` ones nothing is known.
+    `is_listed`: False if a proxy hides the member list, and only working voters are counted.
+    """
 
     voters: int
     answering: int
+    hidden: int = field(default=0, compare=False)
+    leaderless: int = field(default=0, compare=False)
+    unseen: int = field(default=0, compare=False)
+    is_listed: bool = field(default=True, compare=False)
+
+    @classmethod
+    def of(cls, voters: Collection[Standing], *, proven: bool, is_listed: bool = True) -> Quorum:
+        """`proven`: by a linearizable read. Then a majority works, whatever can be reached."""
+        working = sum(each.works is True for each in voters)
+        gone = sum(each in (Standing.DOWN, Standing.NEVER_STARTED) for each in voters)
+        if proven:
+            working = max(working, min(len(voters) // 2 + 1, len(voters) - gone))
+        return cls(
+            len(voters),
+            working,
+            hidden=working - sum(each.answers for each in voters),
+            leaderless=sum(each.runs_in_vain for each in voters),
+            unseen=max(0, sum(not each.has_failed for each in voters) - working),
+            is_listed=is_listed,
+        )
 
     @property
     def needed(self) -> int:
@@ -33,11 +61,23 @@ class Quorum:
     @property
     def tolerance(self) -> int:
         """How many more voters may fail before writes stop; negative when they have stopped."""
-        return self.answering - self.needed
+        spare = self.answering - self.needed
+        return spare if self.is_listed else min(spare, 0)
 
     @property
     def holds(self) -> bool:
         return self.voters > 0 and self.tolerance >= 0
+
+    @property
+    def counted(self) -> str:
+        """Such as `2 of 3 voters answer`."""
+        running = self.answering + self.leaderless
+        if self.leaderless and not self.holds:
+            verb = "runs" if running == 1 else "run"
+            return f"{running} of {self.voters} voters {verb} without a leader"
+        verb = "work" if self.hidden else "answer"
+        least = "at least " if self.unseen and self.holds else ""
+        return f"{least}{self.answering} of {self.voters} voters {verb}"
 
     @property
     def is_complete(self) -> bool:
@@ -46,9 +86,16 @@ class Quorum:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """The state of every known member."""
+    """The state of every known member.
+
+    The other fields come from an observation. `standings` says why members cannot be used, and
+    `is_proven` that a linearizable read has succeeded.
+    """
 
     states: tuple[tuple[str, MemberState], ...] = ()
+    standings: tuple[tuple[str, Standing], ...] = field(default=(), compare=False)
+    is_proven: bool = field(default=False, compare=False)
+    is_listed: bool = field(default=True, compare=False)
 
     @classmethod
     def of(cls, **states: MemberState) -> Membership:
@@ -79,16 +126,54 @@ class Membership:
 
     @property
     def quorum(self) -> Quorum:
-        voting = [
-            state for _, state in self.states if state in (MemberState.VOTING, MemberState.DOWN)
-        ]
-        return Quorum(len(voting), voting.count(MemberState.VOTING))
+        voters = [self.standing_of(name) for name in self.voters]
+        return Quorum.of(voters, proven=self.is_proven, is_listed=self.is_listed)
+
+    @property
+    def directly_reached(self) -> Membership:
+        """If no member counts but those that a request from here can be addressed to."""
+        return Membership(self.states)
+
+    @property
+    def unusable(self) -> dict[str, Standing]:
+        """The voters that a plan cannot use, and why."""
+        down = (name for name, state in self.states if state is MemberState.DOWN)
+        return {name: self.standing_of(name) for name in down}
+
+    @property
+    def out_of_reach(self) -> dict[str, Standing]:
+        """Voters and learners that may well work."""
+        return {name: each for name, each in self.standings if each.is_out_of_reach}
 
     def state_of(self, name: str) -> MemberState:
         return dict(self.states).get(name, MemberState.ABSENT)
 
+    def standing_of(self, name: str) -> Standing:
+        answers = self.state_of(name) in (MemberState.VOTING, MemberState.LEARNING)
+        return dict(self.standings).get(name, Standing.WORKING if answers else Standing.DOWN)
+
+    def word_for(self, name: str) -> str:
+        """The state that users and programs are told."""
+        state, standing = self.state_of(name), self.standing_of(name)
+        if state is MemberState.ABSENT:
+            return str(state.value)
+        is_voter = name in self.voters
+        if standing in (Standing.WORKING, Standing.INDIRECT):
+            return str((MemberState.VOTING if is_voter else MemberState.LEARNING).value)
+        if not is_voter and standing in (Standing.DOWN, Standing.NEVER_STARTED):
+            return str(MemberState.ADDED.value)
+        return standing.word
+
     def with_state(self, name: str, state: MemberState) -> Membership:
-        return Membership.from_states({**dict(self.states), name: state})
+        """The proof of the quorum holds only for as long as no working member stops or leaves."""
+        standings = tuple(each for each in self.standings if each[0] != name)
+        keeps_proof = state is MemberState.VOTING or self.standing_of(name).has_failed
+        return replace(
+            self,
+            states=Membership.from_states({**dict(self.states), name: state}).states,
+            standings=standings,
+            is_proven=self.is_proven and keeps_proof,
+        )
 
     def __str__(self) -> str:
-        return "  ".join(f"{name}:{state.value}" for name, state in self.states) or "(none)"
+        return "  ".join(f"{name}:{self.word_for(name)}" for name, _ in self.states) or "(none)"

@@ -202,6 +202,9 @@ class LoginRefused(Unknown):
     member runs, and has a quorum."""
 
 
+NOT_LISTED = Unknown("it is not in the member list")
+
+
 @dataclass(frozen=True, slots=True)
 class EtcdObservation:
     """The answers of etcd. For a member without a status, the reason."""
@@ -215,7 +218,7 @@ class EtcdObservation:
     def status(self, name: str) -> Known[MemberStatus] | Unknown:
         """Until it restarts, a member answers only at its earlier address."""
         found = dict(self.statuses)
-        own = found.get(name, Unknown("it is not in the member list"))
+        own = found.get(name, NOT_LISTED)
         before = found.get(earlier(name))
         return before if isinstance(own, Unknown) and isinstance(before, Known) else own
 

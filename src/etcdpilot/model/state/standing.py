@@ -11,10 +11,12 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import MemberStatus
+    from etcdpilot.model.state.entrances import Entrance
 
 
 class Standing(Enum):
@@ -59,6 +61,11 @@ class Standing(Enum):
     @property
     def has_failed(self) -> bool:
         return self.works is False
+
+    @property
+    def is_gone(self) -> bool:
+        """It takes no part, and gives no sign of life."""
+        return self.has_failed and not self.runs_in_vain
 
     @property
     def is_out_of_reach(self) -> bool:
@@ -107,6 +114,13 @@ class Port(Enum):
 
 
 @dataclass(frozen=True, slots=True)
+class DoesNotRead(Unknown):
+    """In place of a member's status: it gives one, but answers no linearizable read."""
+
+    answer: MemberStatus | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Signs:
     """What was seen of one member. None: it is not known."""
 
@@ -131,6 +145,12 @@ class Signs:
         return self.is_voter and self.reads
 
     @property
+    def is_unexplained(self) -> bool:
+        """Whether further questions can tell more."""
+        is_clear = self.never_started or self.refuses_login or self.has_process is False
+        return self.answer is None and not is_clear
+
+    @property
     def lacks_leader(self) -> bool:
         """By its own account."""
         if self.answer is not None:
@@ -145,6 +165,27 @@ class Viewpoint:
     has_quorum: bool  # a linearizable read has proved it
     lacks_quorum: bool  # nothing proves one, and a member says that it has no leader
     is_partial: bool  # the addresses of members are not meant for this machine
+
+
+@dataclass(frozen=True, slots=True)
+class Inquiry:
+    """What was seen of every member, by name, and through which entrances."""
+
+    signs: Mapping[str, Signs]
+    entrances: tuple[Entrance, ...] = ()
+
+    @property
+    def standings(self) -> dict[str, Standing]:
+        return standings(self.signs, is_indirect=bool(self.entrances))
+
+    @property
+    def proves_quorum(self) -> bool:
+        return any(each.proves_quorum for each in self.signs.values())
+
+    @property
+    def is_listed(self) -> bool:
+        """False if a proxy hides the member list: then failed members may be missing."""
+        return not any(each.hides_members for each in self.entrances)
 
 
 def standings(members: Mapping[str, Signs], *, is_indirect: bool = False) -> dict[str, Standing]:

@@ -6,6 +6,8 @@ Each kind has its properties, the membership after it, the sentence that plans s
 
 from __future__ import annotations
 
+from dataclasses import field
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.sentences import listed
@@ -124,9 +126,11 @@ class EnableServices(OfMembers, KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class StartMembers(OfMembers):
-    """All at once, because the first member of a new cluster waits for a quorum."""
+    """All at once, because the first member of a new cluster waits for a quorum. Those that
+    are `running` are only waited for."""
 
     members: tuple[str, ...]
+    running: tuple[str, ...] = field(default=(), compare=False)
 
     traits = Trait.HARMLESS | Trait.STARTS | Trait.PART_OF_ROTATION
     signs = False
@@ -141,7 +145,10 @@ class StartMembers(OfMembers):
         return before
 
     def __str__(self) -> str:
-        return f"start {listed(self.members)}"
+        if stopped := tuple(name for name in self.members if name not in self.running):
+            return f"start {listed(stopped)}"
+        runs = "runs but does" if len(self.running) == 1 else "run but do"
+        return f"wait for {listed(self.running)}, which {runs} not answer"
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from etcdpilot.model.advice import Advice
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.upgrade_first import workable
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import static_pod_refusals
 from etcdpilot.planning.checks.failover import with_failover_paused
 from etcdpilot.planning.checks.learners import learner_support_refusals, upgrade_first
@@ -29,6 +29,7 @@ from etcdpilot.planning.checks.proof import (
     full_disk_refusals,
     login_refusals,
     planned_steps,
+    proxy_refusals,
     quorum_refusals,
     stopped_majority_refusals,
 )
@@ -38,6 +39,7 @@ Steps = tuple[Step, ...]
 CheckName = Literal[
     "ownership",
     "login",
+    "proxy",
     "hosts",
     "cluster ID",
     "learners",
@@ -68,6 +70,7 @@ class GeneralCheck:
 PREMISES = (
     GeneralCheck("ownership", EVERY_PLAN, lambda inputs, _: ownership_refusals(inputs)),
     GeneralCheck("login", EVERY_PLAN, login_refusals),
+    GeneralCheck("proxy", EVERY_PLAN, proxy_refusals),
     GeneralCheck("hosts", EVERY_PLAN, unreachable_host_refusals),
 )
 CHECKS = (
@@ -115,8 +118,22 @@ def plan_of(
     if steps or not found:
         steps = with_failover_paused(inputs, steps)
     warnings = tuple(workable(each, first) for each in (*warnings, *v2_warnings(inputs, steps)))
-    planned = tuple(planned_steps(steps, start))
+    planned = tuple(planned_steps(with_running_members(inputs, steps), start))
     return Plan(name, start, planned, with_workable_advice(found), warnings)
+
+
+def with_running_members(inputs: PlanningInput, steps: Steps) -> Iterator[Step]:
+    """A plan must not say that it starts a member that runs: that invites a restart, after which
+    a member without a quorum does not even give a backup."""
+    hosts = inputs.observed.reachable
+    running = {name for name, host in hosts.items() if host.runs and not host.is_stopping}
+    for step in steps:
+        if isinstance(step, StartMembers):
+            yield replace(step, running=tuple(name for name in step.members if name in running))
+            continue
+        if not step.traits & (Trait.HARMLESS | Trait.INSTALLS) or Trait.STARTS in step.traits:
+            running -= set(step.hosts)
+        yield step
 
 
 def selected(

@@ -15,12 +15,18 @@ from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.restoring import MiB
+from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.unreachable import NoAnswer
 
 START_FIRST = Remedy("Start the members that are down first:", Command("up"))
+GET_CLOSER = Remedy(
+    "Run this on a machine that reaches the client URL of every member, or give an endpoint of its own "
+    "for each member, such as a forwarded port. To see their URLs:",
+    Command("member list"),
+)
 # A restart frees the 64 MB that etcd reserves for its log, so only the database needs more space.
 ROOM_TO_START = 16 * MiB
 
@@ -51,6 +57,27 @@ def login_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
             f"{name} runs and has a quorum, but {refused.why}.",
             refused.remedy,
         )
+
+
+def proxy_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    if not inputs.observed.membership.is_listed:
+        yield Refusal(
+            f"{inputs.wanted.name} cannot be changed through a gRPC proxy.",
+            "The proxy hides the member list, and may pass each request to another member.",
+            "Use the client URL of a member as the endpoint. The proxy has them in its option `--endpoints`.",
+        )
+
+
+def out_of_reach(task: str, membership: Membership) -> Refusal:
+    """`task` needs members that may well work, but that this machine cannot address."""
+    names = tuple(membership.out_of_reach)
+    quorum = "The cluster has a quorum, but this" if membership.quorum.holds else "This"
+    return Refusal(
+        f"Cannot {task} from here: {listed(names)} cannot be reached directly.",
+        f"{quorum} needs a connection to each member, to verify that it works.",
+        GET_CLOSER,
+        "I2",
+    )
 
 
 def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
@@ -117,6 +144,20 @@ def quorum_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Re
 
 
 def broken_promise(each: PlannedStep) -> Refusal | None:
+    """The proof counts only on members that are reached directly: only those are asked again
+    before each step. If it fails for lack of others, the refusal must not call them down."""
+    known = each.relies_on
+    reached = known.directly_reached
+    refusal = broken_by(PlannedStep(each.step, reached, each.leaves.directly_reached), known)
+    if not known.out_of_reach or not known.quorum.holds:
+        return refusal
+    if isinstance(each.step, RemoveMember) and known.standing_of(each.step.member).has_failed:
+        return None  # the others have a quorum without it, and need no more afterwards
+    return refusal and out_of_reach(each.step.title, known)
+
+
+def broken_by(each: PlannedStep, known: Membership) -> Refusal | None:
+    """`known`: says why members cannot be used."""
     before = each.relies_on.quorum
     meanwhile, then = each.step.during(each.relies_on).quorum, each.leaves.quorum
     if Trait.MAY_COST_QUORUM in each.step.traits:
@@ -124,7 +165,7 @@ def broken_promise(each: PlannedStep) -> Refusal | None:
     if Trait.NEEDS_MAJORITY in each.step.traits and not before.holds:
         return Refusal(
             f"Cannot {each.step.title}: the cluster has no quorum.",
-            f"{short_of(before)}.",
+            f"{short_of(known.quorum)}.",
             Remedy(START_FIRST, "If they are gone for good:", Command("recover quorum")),
             "I2",
         )
@@ -134,7 +175,7 @@ def broken_promise(each: PlannedStep) -> Refusal | None:
     ):
         return Refusal(
             f"Cannot {each.step.title}: it is not a running learner.",
-            f"The state of {each.step.member} is: {each.relies_on.state_of(each.step.member).value}.",
+            f"The state of {each.step.member} is: {known.word_for(each.step.member)}.",
             "Start it, or remove it from the cluster file, and run this again.",
             "I5",
         )
@@ -157,10 +198,9 @@ def broken_promise(each: PlannedStep) -> Refusal | None:
             "I2",
         )
     if leaves_healthy(each) and before.answering < before.voters:
-        states = each.relies_on.states
-        down = tuple(name for name, state in states if state is MemberState.DOWN)
+        down = tuple(known.unusable)
         return Refusal(
-            f"Cannot {each.step.title} while {listed(down)} {'is' if len(down) == 1 else 'are'} down: one more failure "
+            f"Cannot {each.step.title} while {described(known.unusable)}: one more failure "
             f"would stop the cluster.",
             f"{short_of(before)}.",
             Remedy(
@@ -207,4 +247,4 @@ def reduces_redundancy(each: PlannedStep) -> bool:
 
 
 def short_of(quorum: Quorum) -> str:
-    return f"{quorum.answering} of {quorum.voters} voters answer, {quorum.needed} are needed"
+    return f"{quorum.counted}, {quorum.needed} are needed"

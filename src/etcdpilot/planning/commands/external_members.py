@@ -16,6 +16,7 @@ from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusa
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, RosterEntry
 from etcdpilot.model.spec.external import external_member
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
     PromoteLearner,
@@ -52,6 +53,8 @@ def is_same(member: MemberSpec, name: str, peer_urls: tuple[str, ...]) -> bool:
 
 def join_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
     """The next step of a member that joins; none while it waits to be started, or has joined."""
+    if name in inputs.observed.membership.out_of_reach:
+        return unreachable_plan(inputs, f"go on with {name}")
     match inputs.observed.membership.state_of(name):
         case MemberState.ABSENT:
             return adding_plan(inputs, [AddLearner(name, peer_urls)])
@@ -61,9 +64,15 @@ def join_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> P
             return plan_of(inputs)
 
 
+def unreachable_plan(inputs: PlanningInput, task: str) -> Plan:
+    return plan_of(inputs, refusals=[proof.out_of_reach(task, inputs.observed.membership)])
+
+
 def promote_plan(inputs: PlanningInput) -> Plan:
     """Every learner that runs. A refusal if there is one that does not."""
     states = inputs.observed.membership
+    if states.learners & states.out_of_reach.keys():
+        return unreachable_plan(inputs, "promote a learner")
     waiting = [
         name for name in sorted(states.learners) if states.state_of(name) is MemberState.ADDED
     ]
@@ -94,6 +103,8 @@ def leave(inputs: PlanningInput, name: str) -> Iterator[Step]:
 
 def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
     """A member that is down leaves, and an empty one of its name joins; then as `join_plan`."""
+    if name in inputs.observed.membership.out_of_reach:
+        return unreachable_plan(inputs, f"replace {name}")
     if inputs.observed.membership.state_of(name) is not MemberState.DOWN:
         return join_plan(inputs, name, peer_urls)
     return adding_plan(inputs, [*leave(inputs, name), AddLearner(name, peer_urls)])
@@ -111,7 +122,7 @@ def move_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> P
 
 def move_refusals(inputs: PlanningInput, name: str) -> Iterator[Refusal]:
     states = inputs.observed.membership
-    meanwhile = stopped((name,), states).quorum
+    meanwhile = stopped((name,), states.directly_reached).quorum
     if inputs.entries[name].is_learner:
         yield Refusal(
             f"{name} is a learner, and its address cannot be changed now.",
@@ -120,6 +131,8 @@ def move_refusals(inputs: PlanningInput, name: str) -> Iterator[Refusal]:
             Remedy("Promote it first:", Command("member promote")),
             "I23",
         )
+    elif states.out_of_reach and not meanwhile.holds:
+        yield proof.out_of_reach(f"change the address of {name}", states)
     elif states.quorum.voters > 2 and not meanwhile.holds:
         yield Refusal(
             f"The address of {name} cannot be changed now: the cluster would lose quorum.",
@@ -138,11 +151,12 @@ def unhealthy_refusals(steps: Iterable[PlannedStep]) -> Iterator[Refusal]:
     """etcd accepts a new member only while every voter answers."""
     for each in steps:
         before = each.relies_on
-        down = [name for name, state in before.states if state is MemberState.DOWN]
+        failed = {name: why for name, why in before.unusable.items() if why.has_failed}
+        down = list(failed)
         if isinstance(each.step, AddLearner) and before.quorum.holds and down:
             yield Refusal(
                 f"{each.step.member} cannot be added now.",
-                f"{down[0]} is down, and etcd accepts a new member only while all others answer.",
+                f"{described(failed)}, and etcd accepts a new member only while all others answer.",
                 Remedy(
                     f"Start {down[0]} on its host, or replace it:",
                     Command("member replace {}", down[0]),

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.standing import Standing
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
+from etcdpilot.planning.checks.proof import out_of_reach
 from etcdpilot.planning.converge.members import leads, successor, voting
 
 
@@ -18,13 +19,17 @@ def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
     new = to or successor(leader, inputs)
     if leader and new in voting(inputs.observed):
         return plan_of(inputs, [MoveLeader(leader, new)], without=NO_HOST_CHANGES)
+    members = inputs.observed.membership
+    if members.out_of_reach and (not leader or not new or new in members.out_of_reach):
+        refusals = [out_of_reach("move the leadership", members)]
+        return plan_of(inputs, refusals=refusals, without=NO_HOST_CHANGES)
     if not leader:
         why = "The cluster has no leader."
     elif new:
         why = f"{new} does not answer, or is not a voter."
     else:
         why = f"{leader} is the only voter that answers."
-    if any(state is MemberState.DOWN for _, state in inputs.observed.membership.states):
+    if Standing.DOWN in members.unusable.values():
         remedy = Remedy("Start the members that are down:", Command("up"))
     else:
         remedy = Remedy("See the state of every member:", Command("status"))

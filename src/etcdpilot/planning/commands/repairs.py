@@ -41,6 +41,7 @@ def find_problems(inputs: PlanningInput) -> Iterator[AutomaticChange]:
             yield AutomaticChange(Action.LEARNERS, name, member_id)
         elif (
             state is MemberState.DOWN
+            and membership.standing_of(name).is_gone
             and name in wanted.names
             and name in inputs.observed.unreachable
         ):

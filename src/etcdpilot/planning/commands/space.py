@@ -16,8 +16,9 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.state.membership import LAGGING, MemberState
+from etcdpilot.model.state.membership import LAGGING, Quorum
 from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.state.standing import Standing, described
 from etcdpilot.model.steps.space_steps import (
     CompactHistory,
     DefragmentMember,
@@ -61,7 +62,10 @@ def defrag_plan(
         for name, status in statuses.items()
         if name in asked and is_worth_it(status, worth)
     }
-    return judged(inputs, defrag_steps(inputs, reasons), list(reasons))
+    # Nothing is known of the databases of the others, so "nothing to do" could be wrong.
+    unseen = inputs.observed.membership.out_of_reach.keys() - done
+    unseen &= only or unseen
+    return judged(inputs, defrag_steps(inputs, reasons), [*reasons, *sorted(unseen)])
 
 
 def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0, *, prove: bool = True) -> Plan:
@@ -109,7 +113,8 @@ def safe_revision(statuses: dict[str, MemberStatus], keep: int) -> int:
 
 
 def defrag_steps(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator[Step]:
-    for name in leader_last(reasons, inputs):
+    members = inputs.observed.membership.names  # without a load balancer
+    for name in leader_last(members & reasons.keys(), inputs):
         yield from hand_over(name, inputs)
         yield DefragmentMember(name, reasons[name])
 
@@ -166,16 +171,15 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
     """Refused if the cluster could not continue without one member."""
     wait = Remedy("To see which member differs, and what to do:", Command("doctor --compare-data"))
     yield from no_quorum(observed)
-    down = [name for name, state in observed.membership.states if state is MemberState.DOWN]
+    members = observed.membership
+    down = {name: each for name, each in members.unusable.items() if each.has_failed}
+    if members.out_of_reach:
+        yield proof.out_of_reach("defragment", members)
     if down:
         yield Refusal(
-            "Members are not defragmented while another member is down.",
-            f"{', '.join(down)} {'does' if len(down) == 1 else 'do'} not answer.",
-            Remedy(
-                proof.START_FIRST,
-                "If its machine is gone for good, remove the member:",
-                *(Command("member remove {}", plain_name(name)) for name in down),
-            ),
+            f"Members are not defragmented while another member {next(iter(down.values())).clause}.",
+            f"{described(down)}.",
+            repairing(down, members.quorum),
             "I4",
         )
     entries = observed.etcd.members.value if isinstance(observed.etcd.members, Known) else ()
@@ -201,6 +205,20 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
             "I22",
         )
     yield from lagging(observed)
+
+
+def repairing(failed: dict[str, Standing], quorum: Quorum) -> Remedy:
+    """Without a quorum, etcd removes no member."""
+    gone = [name for name, each in failed.items() if not each.runs_in_vain]
+    if not gone:
+        return Remedy("To find the cause:", Command("doctor"))
+    if not quorum.holds:
+        return proof.START_FIRST
+    return Remedy(
+        proof.START_FIRST,
+        "If its machine is gone for good, remove the member:",
+        *(Command("member remove {}", plain_name(name)) for name in gone),
+    )
 
 
 def lagging(observed: Observation) -> Iterator[Refusal]:

@@ -27,7 +27,7 @@ def verdict(status: Status, plan: Plan, done: Sequence[Step]) -> ClusterFailed |
     rows = tuple(row for row in status.members if not is_next_task(row, expected, done))
     if replace(status, members=rows).healthy:
         return None
-    ill = [row for row in rows if row.state != MemberState.VOTING.value or row.errors]
+    ill = [row for row in rows if not row.is_fine]
     reasons = [f"{row.name}: {'; '.join(row.errors) or row.state}." for row in ill]
     reasons += [f"Alarm: {alarm}." for alarm in status.alarms]
     reasons += [

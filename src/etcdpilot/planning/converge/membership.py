@@ -13,6 +13,7 @@ from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import lost_data, once_others_run
@@ -274,10 +275,10 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             member, inputs
         ):
             continue
-        if observed.quorum.answering < observed.quorum.voters:
+        if observed.unusable:
             yield Refusal(
-                f"{member.name} is running, and cannot be replaced on the same host while another member is down.",
-                f"{observed.quorum.answering} of {observed.quorum.voters} voters answer, and one less would answer meanwhile.",
+                f"{member.name} is running, and cannot be replaced on the same host while {described(observed.unusable)}.",
+                f"{observed.directly_reached.quorum.counted}, and one less would answer meanwhile.",
                 Remedy(
                     f"Keep {member.name} for now: remove `retire` from its entry in the cluster file, then run:",
                     Command("apply"),

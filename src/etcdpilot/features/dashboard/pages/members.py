@@ -63,7 +63,7 @@ def member_cells(row: MemberRow, cluster: WatchedCluster, foremost: int) -> list
     host, zone = place_of(row, cluster)
     return [
         row.name,
-        [role(row), *(tag("p", error, class_="why") for error in row.errors)],
+        [role(row), *(tag("p", error, class_="why") for error in (*row.errors, row.note) if error)],
         lag,
         delay(evidence_of(row.name, cluster)),
         row.version or "?",
@@ -76,9 +76,9 @@ def member_cells(row: MemberRow, cluster: WatchedCluster, foremost: int) -> list
 def role(row: MemberRow) -> Html:
     if row.is_leader:
         return label("good", "leader")
-    words = {"voting": "follower", "down": "down", "learning": "learner", "added": "not started"}
-    kinds = {"voting": "good", "down": "bad"}
-    return label(kinds.get(row.state, "work"), words.get(row.state, row.state))
+    words = {"voting": "follower", "learning": "learner", "added": "not started"}
+    kind = "bad" if row.is_voter and not row.note else "work"
+    return label("good" if row.state == "voting" else kind, words.get(row.state, row.state))
 
 
 def place_of(row: MemberRow, cluster: WatchedCluster) -> tuple[str, str]:

@@ -66,11 +66,20 @@ def verdict(cluster: WatchedCluster) -> tuple[str, str]:
     if status is None:
         return "work", f"Looking at {cluster.name or 'the cluster'}…"
     if not status.quorum.voters:
-        return "warn", f"{status.name} does not exist yet."
+        why = "does not exist yet" if status.is_missing else "gives no member list"
+        return "warn", f"{status.name} {why}."
     if not status.quorum.holds:
         return "bad", f"{status.name} cannot accept writes: {quorum_text(status.quorum)}."
     for words, rows in (
         (("is down", "are down"), [row.name for row in status.members if row.state == "down"]),
+        (
+            ("has no leader", "have no leader"),
+            [x.name for x in status.members if x.state == "no leader"],
+        ),
+        (
+            ("is unreachable", "are unreachable"),
+            [row.name for row in status.members if row.state == "unreachable" and row.errors],
+        ),
         (("has an error", "have errors"), [row.name for row in status.members if row.errors]),
     ):
         if rows:

@@ -1,0 +1,90 @@
+"""The state of a member follows from what was seen of it, and the quorum from the states."""
+
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.model.etcd.answers import Header, MemberStatus
+from etcdpilot.model.plans.plans import PlannedStep
+from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.state.standing import Port, Signs, Standing, standings
+from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
+from etcdpilot.planning.checks.proof import broken_promise
+
+ANSWER = MemberStatus(Header(1, 1, 1, 1), "3.5.30", 1, 1, 1, 1, 1, 1, False, ())
+READS = Signs(answer=ANSWER, reads=True)
+LEADERLESS = Signs(answer=replace(ANSWER, leader=0))
+CLOSED = Signs(client_port=Port.REFUSES, peer_port=Port.REFUSES)
+DROPPED = Signs(client_port=Port.NO_CONNECTION, peer_port=Port.NO_CONNECTION)
+WAITING = Signs(client_port=Port.HANGS, peer_port=Port.RESPONDS)
+CASES = {
+    "both ports are closed": (CLOSED, READS, Standing.DOWN),
+    "its host has no process": (replace(WAITING, has_process=False), READS, Standing.DOWN),
+    "its host has a process": (replace(CLOSED, has_process=True), READS, Standing.SILENT),
+    "a firewall refuses us": (replace(CLOSED, is_connected=True), READS, Standing.HIDDEN),
+    "a firewall drops us": (replace(DROPPED, is_connected=True), READS, Standing.HIDDEN),
+    "its machine is off": (replace(DROPPED, is_connected=False), READS, Standing.SILENT),
+    "only its peer port is open": (
+        replace(CLOSED, peer_port=Port.RESPONDS),
+        READS,
+        Standing.SILENT,
+    ),
+    "it is suspended": (
+        Signs(client_port=Port.HANGS, peer_port=Port.HANGS, is_connected=True),
+        READS,
+        Standing.SILENT,
+    ),
+    "it survives alone": (LEADERLESS, CLOSED, Standing.NO_LEADER),
+    "it still names its leader": (Signs(answer=ANSWER), CLOSED, Standing.NO_LEADER),
+    "it was restarted alone": (WAITING, CLOSED, Standing.NO_LEADER),
+    "no login works without a leader": (Signs(has_leader=False), CLOSED, Standing.NO_LEADER),
+    "its disk hangs": (Signs(answer=ANSWER), READS, Standing.STALLED),
+    "the password is wrong": (
+        Signs(refuses_login=True, reads=True),
+        CLOSED,
+        Standing.REFUSES_LOGIN,
+    ),
+    "our certificate is wrong": (
+        Signs(refuses_tls=True, client_port=Port.RESPONDS),
+        DROPPED,
+        Standing.UNSEEN,
+    ),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_a_member_is_down_only_if_it_is_known_not_to_run(case):
+    signs, others, expected = CASES[case]
+    assert standings({"a": signs, "b": others, "c": others})["a"] is expected
+
+
+def test_closed_ports_prove_nothing_behind_a_forwarded_port():
+    members = {"a": READS, "b": CLOSED, "c": replace(CLOSED, is_connected=False)}
+    found = standings(members, is_indirect=True)
+    assert (found["b"], found["c"]) == (Standing.UNSEEN, Standing.DOWN)
+
+
+def test_a_linearizable_read_proves_the_quorum_whatever_can_be_reached():
+    found = standings({"a": READS, "b": DROPPED, "c": CLOSED})
+    quorum = Quorum.of(found.values(), proven=True)
+    assert quorum.holds and quorum.tolerance == 0
+    assert quorum.counted == "at least 2 of 3 voters work"
+
+
+def refusal_of(step, **unusable):
+    states = {"a": MemberState.VOTING} | dict.fromkeys(unusable, MemberState.DOWN)
+    before = replace(Membership.from_states(states), standings=(*unusable.items(),), is_proven=True)
+    return broken_promise(PlannedStep(step, before, step.after(before)))
+
+
+def test_a_plan_does_not_count_on_members_that_it_cannot_ask():
+    for step in (RemoveMember("c", "c", because=""), AddLearner("d", ("http://d:2380",))):
+        refusal = refusal_of(step, b=Standing.HIDDEN, c=Standing.HIDDEN)
+        assert "b and c cannot be reached directly" in refusal.what
+        assert "The cluster has a quorum" in refusal.why
+
+
+def test_a_failed_member_is_removed_only_if_the_others_have_a_quorum():
+    step = RemoveMember("c", "c", because="")
+    assert refusal_of(step, b=Standing.HIDDEN, c=Standing.DOWN) is None
+    assert refusal_of(RemoveMember("a", "a", because=""), b=Standing.HIDDEN, c=Standing.DOWN)
