@@ -137,6 +137,7 @@ async def test_a_proxy_is_not_taken_for_a_member(cluster, folder):
         status, said = await assert_no_error(folder, *through)
         refused = await run(folder, "defrag", "--yes", *through, code=3)
         await run(folder, "health", *through)
+        await run(folder, "backup", "save", "through.db", *through)
     assert kinds(status) == ["proxy"] and "gRPC proxy" in said
     assert len(status["members"]) == 3 and not status["cluster"]["quorum"]["is_listed"]
     assert "gRPC proxy" in refused.out + refused.err
@@ -145,6 +146,7 @@ async def test_a_proxy_is_not_taken_for_a_member(cluster, folder):
 async def test_through_a_forwarded_port_the_others_are_unreachable_and_work(cluster, folder):
     async with balancer(cluster.members["b"]) as through:
         status, said = await assert_no_error(folder, *through)
+        await run(folder, "backup", "save", "through.db", *through)
     assert kinds(status) == ["forwarded"] and "forwarded port" in said
     assert [(row["state"], row["works"]) for row in status["members"]] == [
         ("unreachable", True),

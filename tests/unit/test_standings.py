@@ -38,6 +38,11 @@ CASES = {
     "it still names its leader": (Signs(answer=ANSWER), CLOSED, Standing.NO_LEADER),
     "it was restarted alone": (WAITING, CLOSED, Standing.NO_LEADER),
     "no login works without a leader": (Signs(has_leader=False), CLOSED, Standing.NO_LEADER),
+    "it has not joined yet": (
+        replace(WAITING, never_started=True, has_process=True),
+        CLOSED,
+        Standing.NO_LEADER,
+    ),
     "its disk hangs": (Signs(answer=ANSWER), READS, Standing.STALLED),
     "the password is wrong": (
         Signs(refuses_login=True, reads=True),

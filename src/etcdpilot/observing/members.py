@@ -426,9 +426,10 @@ def known_members(
     if isinstance(observed.members, Known):
         return {roster.name_of(each): each for each in observed.members.value}
     found = [(each.name, each.id) for each in roster.entries if each.id]
+    by_name = {each.name: each for each in (*roster.former, *roster.entries)}
     remembered = {}
     for name, member_id in found or (recorded.member_ids if recorded.formed else ()):
-        entry = roster.entry(name) or RosterEntry(name, (), ())
+        entry = by_name.get(name) or RosterEntry(name, (), ())
         remembered[called(roster, name, member_id)] = MemberEntry(
             int(member_id, 16), name, entry.peer_urls, entry.client_urls, entry.is_learner
         )
@@ -461,7 +462,7 @@ def first_signs(
         )
         return Signs(
             is_voter=not entry.is_learner,
-            never_started=not entry.client_urls and entry.name in ("", as_hex(entry.id)),
+            never_started=not entry.client_urls and isinstance(observed.members, Known),
             reads=name in observed.refusing,
             refuses_login=name in observed.refusing,
             refuses_tls=kind is NoAnswer.TLS_FAILED,

@@ -205,7 +205,7 @@ def standing_of(signs: Signs, view: Viewpoint) -> Standing:
     """From the best source: the member itself, its host, the other members, its ports."""
     if signs.answer is not None:
         return of_answering(signs, signs.answer, view)
-    if signs.never_started:
+    if signs.never_started and not signs.has_process:
         return Standing.NEVER_STARTED
     if signs.has_process is False:
         return Standing.DOWN
