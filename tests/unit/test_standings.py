@@ -4,12 +4,18 @@ from dataclasses import replace
 
 import pytest
 
+from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.etcd.answers import Header, MemberStatus
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.plans.plans import PlannedStep
+from etcdpilot.model.reports.evidence import MemberEvidence
+from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.standing import Port, Signs, Standing, standings
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.planning.checks.proof import broken_promise
+from tests.unit.doctor_evidence import cluster_evidence
 
 ANSWER = MemberStatus(Header(1, 1, 1, 1), "3.5.30", 1, 1, 1, 1, 1, 1, False, ())
 READS = Signs(answer=ANSWER, reads=True)
@@ -93,3 +99,20 @@ def test_a_failed_member_is_removed_only_if_the_others_have_a_quorum():
     step = RemoveMember("c", "c", because="")
     assert refusal_of(step, b=Standing.HIDDEN, c=Standing.DOWN) is None
     assert refusal_of(RemoveMember("a", "a", because=""), b=Standing.HIDDEN, c=Standing.DOWN)
+
+
+@pytest.mark.parametrize(
+    ("outcome", "rule"),
+    [
+        (HandshakeOutcome.TIMEOUT, "CLU-003"),
+        (HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY, "CLU-022"),
+    ],
+)
+def test_a_late_refusal_of_our_certificate_is_not_taken_for_a_lost_quorum(outcome, rule) -> None:
+    url, late = "https://10.0.0.11:2379", Unknown("no connection", kind=NoAnswer.HANGING)
+    met = Handshake(url, outcome)
+    asked = MemberEvidence(
+        url, url, accepts=True, status=late, handshake=met, peer_port=Port.RESPONDS
+    )
+    evidence = replace(cluster_evidence(), members=(asked,), entries=late)
+    assert diagnose(evidence)[0].rule == rule

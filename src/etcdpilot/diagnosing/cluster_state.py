@@ -93,7 +93,10 @@ def client_port(member: MemberEvidence, evidence: ClusterEvidence) -> Port:
     if "onnection refused" in member.status.why:  # the words of the operating system
         return Port.REFUSES
     if member.accepts:
-        return Port.HANGS if member.status.kind is NoAnswer.HANGING else Port.RESPONDS
+        # On a busy machine a call can time out before its connection is refused.
+        met = member.handshake
+        is_mute = met is None or met.outcome is HandshakeOutcome.TIMEOUT
+        return Port.HANGS if member.status.kind is NoAnswer.HANGING and is_mute else Port.RESPONDS
     return Port.NO_CONNECTION
 
 

@@ -166,6 +166,11 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
     )
     lost = dict(evidence.desired.lost) if evidence.desired else {}
     stopped = tuple(x for x, each in voters.items() if each.is_gone and x not in lost)
+    if not quorum.voters:  # too little is known to advise a recovery
+        return Remedy(
+            "Start the members that are down. If all run, their logs say why they elect no leader.",
+            keep,
+        )
     if not evidence.managed:
         start = f"Start {listed(stopped)}." if stopped else "Start the other members."
         return Remedy(

@@ -9,9 +9,12 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.cluster_connection import answer_to, client_hello
+from etcdpilot.etcd.endpoints import HTTP2_GREETING
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import with_reports
+from etcdpilot.model.state.returned import OfFormerCluster
 from etcdpilot.model.state.standing import Inquiry, Port, Signs
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members import (
@@ -99,6 +102,7 @@ async def all_metrics(
         name
         for name, status in observed.statuses
         if not (isinstance(status, Unknown) and status.kind in WITHOUT_METRICS)
+        and not isinstance(status, OfFormerCluster)
     ]
     within = ANSWER_SECONDS + CROSSINGS * connection.distance
     pages = await asyncio.gather(
@@ -135,7 +139,12 @@ async def at_ports(
             return Port.RESPONDS
         if kind is NoAnswer.SILENT and endpoint.behind:
             return Port.NO_CONNECTION
-        return await knock(endpoint, within)
+        port = await knock(endpoint, within)
+        if not port.accepts:
+            return port
+        # On a busy machine a call can time out although the port is served.
+        greeting = client_hello(endpoint) if endpoint.secure else HTTP2_GREETING
+        return Port.RESPONDS if await answer_to(greeting, endpoint, within) else Port.HANGS
 
     async def peer_port() -> PeerAnswer:
         if not entry.peer_urls or (endpoint is not None and endpoint.behind):
