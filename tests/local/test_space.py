@@ -158,7 +158,7 @@ def test_if_the_keys_themselves_fill_the_database_the_message_says_what_to_do(
     folder.run("apply", "--yes")
     assert put_large(folder, 1) == 0
     ended = folder.run("recover", "nospace", "--keep-revisions", "0", "--yes", code=6)
-    assert "as large as its quota" in ended.err and "--sizes" in ended.err
+    assert "as large as its quota" in ended.err and "kv ls /full/" in ended.err
     assert "NOSPACE" in folder.run("status", code=1).out
     folder.run("ctl", "--", "del", "/full/1", "/full/7")
     folder.run("recover", "nospace", "--keep-revisions", "0", "--yes")
@@ -176,11 +176,9 @@ def test_defragmentation_goes_member_by_member_the_leader_last_where_it_is_worth
     _wait_until_pages_are_free(folder)
     leader = folder.run("-o", "json", "status").document["cluster"]["leader"]
     before = sizes(folder)
-    # By default, a database is defragmented only if at least 100 MiB are free in it.
-    assert "much free space" in folder.run("defrag", "--yes").out
+    assert "much free space" in folder.run("defrag", "--min-free", "100", "--yes").out
     lines = [
-        json.loads(line)
-        for line in folder.run("defrag", "--min-free", "2", "--yes", "--events").out.splitlines()
+        json.loads(line) for line in folder.run("defrag", "--yes", "--events").out.splitlines()
     ]
     done = [each["says"] for each in lines if each.get("event") == "done"]
     order = [text.split()[1].rstrip(",") for text in done if text.startswith("defragment ")]

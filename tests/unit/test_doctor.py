@@ -30,8 +30,10 @@ from etcdpilot.model.reports.client_paths import (
     GatewayState,
     Obstacle,
 )
+from etcdpilot.model.reports.contents import Contents, Undecodable
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.status import Backups, MissingSchedule
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
@@ -284,6 +286,38 @@ FAULTS: dict[str, Fault] = {
         ),
         "DISK-002",
         "m1",
+    ),
+    "a client leaks watchers": (
+        cluster_evidence(member(2, metrics={"watchers": 20_000, "watch_streams": 1, "keys": 5})),
+        "CONS-007",
+        "m2",
+    ),
+    "a client does not read its events": (
+        cluster_evidence(member(2, metrics={"slow_watchers": 1, "pending_events": 129})),
+        "CONS-008",
+        "m2",
+    ),
+    "a client leaks leases": (
+        cluster_evidence(member(2, metrics={"new_leases": 9000, "keys": 5})),
+        "CONS-009",
+        "cluster",
+    ),
+    "keys take half of the quota": (
+        cluster_evidence(
+            member(2, status={"db_size": GIB, "db_size_in_use": GIB}), contents=Known(Contents(()))
+        ),
+        "DATA-013",
+        "cluster",
+    ),
+    "an object of Kubernetes is damaged": (
+        cluster_evidence(contents=Known(Contents((), (Undecodable(b"/a", "cut short", 7),), 1))),
+        "DATA-014",
+        "/a",
+    ),
+    "a write fails": (
+        cluster_evidence(write=Proof("a write", "", False, "too many requests")),
+        "DATA-015",
+        "cluster",
     ),
     "members are far apart": (
         cluster_evidence(member(1, metrics={"round_trips": (("2", slow(0.2048)),)})),
@@ -576,10 +610,12 @@ def test_the_first_finding_is_the_cause_of_the_fault(fault: str) -> None:
 
 def test_a_healthy_cluster_has_no_findings() -> None:
     assert diagnose(cluster_evidence()) == ()
+    deep = "a write, and the keys themselves: etcdpilot doctor --deep"
     assert tuple(gaps(cluster_evidence())) == (
         "the hosts: this cluster is reached only through its endpoints",
+        deep,
     )
-    assert tuple(gaps(cluster_evidence(**managed(2)))) == ()
+    assert tuple(gaps(cluster_evidence(**managed(2)))) == (deep,)
 
 
 def test_a_member_that_has_just_joined_is_not_reported() -> None:

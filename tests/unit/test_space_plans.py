@@ -10,6 +10,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.applying.space import quota_of
+from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan
@@ -26,6 +28,7 @@ from etcdpilot.model.steps.space_steps import (
 from etcdpilot.model.steps.steps import RestartMember, SaveSnapshot
 from etcdpilot.planning.checks.proof import full_disk_refusals
 from etcdpilot.planning.commands.space import MIB, Worth, defrag_plan, nospace_plan
+from tests.unit import doctor_evidence
 from tests.unit.clusters import cluster, member, planning_input
 from tests.unit.test_plan_warnings import GOOD, MEMORY, host
 
@@ -255,3 +258,30 @@ def test_a_learner_cannot_be_promoted_while_the_database_is_full() -> None:
     found = observation(status(0), status(1), learner, alarms=(NOSPACE,), learner="etcd-2")
     (refusal,) = nospace_plan(planning_input(cluster(), found, MEMORY), 10).refusals
     assert "etcdpilot apply" not in refusal.remedy and "member remove 3" in refusal.remedy
+
+
+@pytest.mark.parametrize(
+    ("size", "used", "quota", "is_worth_it"),
+    [
+        (38, 1, 40, True),
+        (38, 25, 40, True),
+        (38, 36, 40, False),
+        (1, 0, 40, False),
+        (90, 1, 2048, False),
+    ],
+)
+def test_defrag_has_work_exactly_if_doctor_suggests_it(size, used, quota, is_worth_it) -> None:
+    sizes = {"db_size": size * MIB, "db_size_in_use": used * MIB + 1, "db_size_quota": quota * MIB}
+    found = diagnose(doctor_evidence.cluster_evidence(doctor_evidence.member(1, status=sizes)))
+    is_suggested = any(Command("defrag") in Remedy(each.remedy).commands for each in found)
+    observed = observation(*(status(number, **sizes) for number in range(3)))
+    plan = defrag_plan(planning_input(cluster(), observed, MEMORY), Worth())
+    assert is_suggested == bool(plan.steps) == is_worth_it
+
+
+def test_a_nearly_full_database_gets_room_before_the_alarm_but_not_unattended() -> None:
+    observed = observation(*(status(number, db_size_quota=450 * MIB) for number in range(3)))
+    inputs = planning_input(cluster(), observed, MEMORY)
+    kinds = {type(each) for each in steps(nospace_plan(inputs, 0))}
+    assert {SaveSnapshot, CompactHistory, DefragmentMember} <= kinds and DisarmNoSpace not in kinds
+    assert nospace_plan(inputs, 0, prove=False).changes_nothing

@@ -7,6 +7,7 @@ hold the same data. The key has a lease, so that an interrupted check leaves not
 from __future__ import annotations
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.errors import Denied
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType
@@ -91,7 +92,7 @@ async def write_proof(connection: ClusterConnection, key: str) -> Proof:
         deleted = await client.kv.delete(key, timeout=PROOF_SECONDS)
         await client.leases.revoke(lease.id, timeout=PROOF_SECONDS)
     except ClusterFailed as error:
-        return Proof(WRITE, "", False, why_failed(error))
+        return Proof(WRITE, "", False, why_failed(error), checked=not isinstance(error, Denied))
     if deleted.deleted != 1:
         return Proof(WRITE, "", False, "the new key was already deleted")
     return Proof(WRITE, "", True)
@@ -99,8 +100,6 @@ async def write_proof(connection: ClusterConnection, key: str) -> Proof:
 
 def why_failed(error: ClusterFailed) -> Advice:
     """In one line. A user without the permission learns what is missing."""
-    from etcdpilot.etcd.errors import Denied
-
     return (
         f"not checked. {error.what} " + error.advice
         if isinstance(error, Denied)

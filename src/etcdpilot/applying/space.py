@@ -19,6 +19,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.deadlines import seconds_for
+from etcdpilot.model.etcd.space import NEARLY_FULL
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.membership import LAGGING
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
@@ -209,11 +210,25 @@ async def quota_of(
     return wanted.machine(name).quota or DEFAULT_QUOTA
 
 
+async def require_no_new_alarm(context: StepContext) -> None:
+    """Beside large values, even the small test write can take the rest of the quota."""
+    observed = await with_quotas(await ask(context.connection), context.wanted, context.connection)
+    fullest = fuller_than(NEARLY_FULL, observed)
+    if fullest and any(alarm.type is AlarmType.NOSPACE for alarm in observed.alarms):
+        name, status = fullest
+        why, remedy = await explain_size(
+            status, context.connection, is_frozen=context.wanted.has_hosts
+        )
+        what = f"The database of {name} is still nearly full, and a write has raised the alarm NOSPACE."
+        raise ClusterFailed(what, why=why, remedy=remedy)
+
+
 async def prove_write(step: ProveWrite, context: StepContext) -> None:
     found = await prove(
         context.connection, nonce=secrets.token_hex(8), former=context.wanted.former_names
     )
     if failed := [proof for proof in found.proofs if not proof.holds]:
+        await require_no_new_alarm(context)
         raise ClusterFailed(
             "The cluster is not healthy yet.",
             why="\n".join(f"{proof.title}: " + str(proof.why) for proof in failed),

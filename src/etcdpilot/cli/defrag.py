@@ -18,29 +18,31 @@ NOTHING = "Nothing to do: no database has much free space in it. To defragment a
 )
 @click.option(
     "--min-share",
-    default=45,
-    show_default=True,
     type=click.IntRange(0, 100),
-    help="Only databases with at least this much free space in them, in percent.",
+    help="Only databases with at least this much free space in them, in percent. Default: 45, or less near the quota.",
 )
 @click.option(
     "--min-free",
-    default=100,
-    show_default=True,
     type=click.IntRange(0),
-    help="Only databases with at least this much free space in them, in MiB.",
+    help="Only databases with at least this much free space in them, in MiB. Default: 100, or less with a small quota.",
 )
 @click.option(
     "--all", "every", is_flag=True, help="Defragment every member, even if it frees little."
 )
 @shared(CHANGES)
 def defrag(
-    call: Invocation, names: tuple[str, ...], min_share: int, min_free: int, every: bool
+    call: Invocation,
+    names: tuple[str, ...],
+    min_share: int | None,
+    min_free: int | None,
+    every: bool,
 ) -> None:
     """Return free space in the databases to the disks, one member at a time, the leader last. All
     members must be healthy."""
     from etcdpilot.planning.commands.space import Worth
     from etcdpilot.workflows.space import defragmentation
 
-    worth = Worth(0, 0) if every else Worth(min_share / 100, min_free * MEBIBYTE)
+    share = None if min_share is None else min_share / 100
+    free = None if min_free is None else min_free * MEBIBYTE
+    worth = Worth(0, 0) if every else Worth(share, free)
     maintain(call, call.choose_cluster(), defragmentation(worth, frozenset(names)), NOTHING)

@@ -31,15 +31,23 @@ from etcdpilot.model.errors import SpecError
     "--report",
     metavar="FILE",
     type=click.Path(dir_okay=False, writable=True, path_type=Path),
-    help="Also write a report to attach to a ticket: FILE.html or FILE.md. The report contains no keys, values or secrets.",
+    help="Also write a report to attach to a ticket: FILE.html or FILE.md. It has no values or secrets. --deep names keys.",
 )
 @click.option(
     "--compare-data",
     is_flag=True,
     help="Compare the keys of all members also if the database is large. Can take minutes; writes go on meanwhile.",
 )
+@click.option(
+    "--deep",
+    is_flag=True,
+    help="Also do what `health` does, and read all keys: what fills the database, leaked leases, and Kubernetes objects that "
+    "cannot be decoded. Writes and deletes one key. Can take minutes.",
+)
 @shared(ENDPOINTS)
-def doctor(call: Invocation, watch: bool, report: Path | None, compare_data: bool) -> None:
+def doctor(
+    call: Invocation, watch: bool, report: Path | None, compare_data: bool, deep: bool
+) -> None:
     """Find out what is wrong with a cluster, why, and what to do. Changes nothing.
 
     Works with every etcd cluster. Without a cluster file, pass --endpoints, except on a machine
@@ -49,15 +57,20 @@ def doctor(call: Invocation, watch: bool, report: Path | None, compare_data: boo
 
     if report is not None and report.suffix not in (".html", ".md"):
         raise SpecError(f"{report} must end with .html or .md.")
-    if watch and compare_data:
+    if watch and (compare_data or deep):
         raise SpecError(
-            "--watch and --compare-data cannot be combined.",
+            f"--watch and {'--deep' if deep else '--compare-data'} cannot be combined.",
             why="All keys would be read from every member again and again.",
         )
-    look = find_diagnosis(call.file, call.state, call.external, compare_data=compare_data)
-    if watch:
-        asyncio.run(texts.watch(look, as_json=call.wants_json))
-    found = asyncio.run(once(look))
+    if deep:
+        from etcdpilot.console.deep_diagnosis import deep_diagnosis
+
+        found = asyncio.run(deep_diagnosis(call.choose_cluster(), call.external))
+    else:
+        look = find_diagnosis(call.file, call.state, call.external, compare_data=compare_data)
+        if watch:
+            asyncio.run(texts.watch(look, as_json=call.wants_json))
+        found = asyncio.run(once(look))
     if report is not None:
         from etcdpilot.console.diagnosis_report import write_report
 

@@ -20,13 +20,14 @@ from etcdpilot.diagnosing.thresholds import (
     QUOTA_WARNING,
 )
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Digest, differences
 from etcdpilot.model.etcd.space import is_worth_defragmenting
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
+from etcdpilot.model.reports.room import room_remedy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 from etcdpilot.model.units import size
@@ -201,8 +202,17 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
         "When one member reaches its quota, the whole cluster refuses writes.",
         "Return the free space: " + Command("defrag")
         if may_be_free
-        else "Delete keys that are not needed, let etcd compact its history (`auto-compaction-retention`), or raise "
-        "`quota-backend-bytes`.",
+        else Remedy(
+            "To see whether keys or their history fill it, and what frees enough:",
+            Command("doctor --deep"),
+        )
+        if evidence.contents == NOT_ASKED
+        else room_remedy(
+            evidence.contents,
+            status.most_in_use,
+            quota_of(name, status, evidence) or 0,
+            is_frozen=False,
+        ),
     )
 
 

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.peer_urls import unconfirmed_peer_urls
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
 
 
@@ -35,6 +35,20 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         yield "the hosts: this cluster is reached only through its endpoints"
     if len(answering) > 1:
         yield from missing("whether all members hold the same data", answering, "hash")
+    if answering:
+        yield from deep_gaps(evidence)
+
+
+def deep_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
+    contents, write = evidence.contents, evidence.write
+    if contents == NOT_ASKED:
+        yield "a write, and the keys themselves: " + Command("doctor --deep")
+    elif isinstance(contents, Unknown):
+        yield f"the keys{'' if write else ', and a write'}: {contents.why}"
+    elif contents.value.leases is None:
+        yield "the leases: this user may not list them"
+    if write is not None and not write.checked:
+        yield "a write: " + write.why
 
 
 def missing(what: str, members: list[MemberEvidence], field: str) -> Iterator[Advice]:

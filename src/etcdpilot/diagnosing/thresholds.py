@@ -27,6 +27,7 @@ MANY_PENDING = 100  # proposals that wait; etcd refuses more from 5000 on
 
 # Shares of the quota that the database may fill. At the quota, etcd refuses writes.
 QUOTA_WARNING, QUOTA_ERROR, QUOTA_CRITICAL = space.NEARLY_FULL, 0.85, 0.95
+QUOTA_NOTE = 0.5  # from here on, `doctor --deep` says what fills it
 LARGEST_QUOTA = 8 * GIB
 
 # The database grows so fast that it reaches its quota within this time.
@@ -35,6 +36,11 @@ FULL_SOON, GROWTH_PERIOD = timedelta(days=4), timedelta(hours=6)
 FREE_SHARE, FREE_BYTES = space.FREE_SHARE, space.FREE_BYTES  # inside a database
 NEVER_COMPACTED = 100_000  # revisions
 LAGGING = 1000  # log entries behind the foremost member
+
+# On one member. A kube-apiserver has about one watcher for each resource, and reuses its leases.
+MANY_WATCHERS, VERY_MANY_WATCHERS = 10_000, 100_000
+WATCHERS_OF_A_CLIENT = 100  # on average; so many are normal, however few keys there are
+LEAKED_LEASES = 5000  # without a key
 
 CLOCK_ERROR = 2.0  # seconds; etcd complains from 1 s on, but hosts answer in whole seconds
 LEARNER_MINUTES = 10

@@ -22,7 +22,12 @@ from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry, MemberSt
 from etcdpilot.model.etcd.comparison import Digest, Effort
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import HttpApis
-from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.evidence import (
+    NOT_ASKED,
+    ClusterEvidence,
+    MemberEvidence,
+    MemberMetrics,
+)
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.state.returned import OfFormerCluster
@@ -58,6 +63,7 @@ Value = TypeVar("Value")
 # How members are reached, by the URLs that messages show: some are behind a tunnel.
 Ways = dict[str, Endpoint]
 ACCEPT_SECONDS = 0.5
+CATCH_UP_SECONDS = 1.0
 # What a handshake without our certificate shows of a listener that may answer a patient client.
 HANGING = (
     HandshakeOutcome.ACCEPTED,
@@ -368,7 +374,7 @@ async def ask_member(
         status=status,
         read=read,
         listed=Known(listed.value.members) if isinstance(listed, Known) else listed,
-        metrics=read_page(metrics, read_metrics),
+        metrics=await once_watchers_had_time(read_page(metrics, read_metrics), endpoint, context),
         arguments=read_page(variables, read_arguments),
         clock=read_clock(metrics),
         denied=denied,
@@ -387,6 +393,17 @@ async def variables_and_apis(
         if isinstance(variables, Unknown) and time.monotonic() - began >= within:
             return variables, HttpApis(variables, variables)
         return variables, await http_apis(session, within)
+
+
+async def once_watchers_had_time(
+    metrics: Known[MemberMetrics] | Unknown, endpoint: Endpoint, context: ssl.SSLContext | None
+) -> Known[MemberMetrics] | Unknown:
+    """A watcher that starts at an old revision counts as slow until it has caught up."""
+    if not isinstance(metrics, Known) or not metrics.value.has_watch_backlog:
+        return metrics
+    await asyncio.sleep(CATCH_UP_SECONDS)
+    later = read_page(await page(endpoint, "/metrics", context, LONGEST_SECONDS), read_metrics)
+    return later if isinstance(later, Known) else metrics
 
 
 async def status_or_denial(

@@ -51,6 +51,8 @@ def read_metrics(body: str) -> MemberMetrics:
         name, _, value = line.rpartition(" ")
         name, brace, labels = name.partition("{")
         number = float(value)
+        if name.startswith(WATCH_GAUGES):
+            number = max(number, 0)  # etcd can count them down too often
         if not -1 <= number <= 2**64:
             raise ValueError(f"{name} is {value}, which makes no sense")
         if brace:
@@ -91,10 +93,29 @@ def read_metrics(body: str) -> MemberMetrics:
         has_leader=values[HAS_LEADER] > 0 if HAS_LEADER in values else None,
         raft_index=whole(values, "etcd_server_proposals_committed_total"),
         compacted_revision=whole(values, "etcd_debugging_mvcc_compact_revision"),
+        keys=whole(values, "etcd_debugging_mvcc_keys_total"),
+        watchers=whole(values, "etcd_debugging_mvcc_watcher_total"),
+        watch_streams=whole(values, "etcd_debugging_mvcc_watch_stream_total"),
+        slow_watchers=int(values.get("etcd_debugging_mvcc_slow_watcher_total", 0)),
+        pending_events=int(values.get("etcd_debugging_mvcc_pending_events_total", 0)),
+        new_leases=int(
+            values.get("etcd_debugging_lease_granted_total", 0)
+            - values.get("etcd_debugging_lease_revoked_total", 0)
+        ),
     )
 
 
+WATCH_GAUGES = (
+    "etcd_debugging_mvcc_watcher_total",
+    "etcd_debugging_mvcc_watch_stream_total",
+    "etcd_debugging_mvcc_slow_watcher_total",
+    "etcd_debugging_mvcc_pending_events_total",
+)
 WANTED = (
+    *WATCH_GAUGES,
+    "etcd_debugging_mvcc_keys_total",
+    "etcd_debugging_lease_granted_total",
+    "etcd_debugging_lease_revoked_total",
     HAS_LEADER,
     "etcd_server_id",
     "etcd_server_version",

@@ -62,6 +62,7 @@ async def diagnose_external_cluster(
     earlier: Diagnosis | None = None,
     *,
     effort: Effort | None = None,
+    deep: bool = False,
 ) -> Diagnosis:
     """Of a cluster that is known by its endpoints."""
     known = with_recent_certificates(earlier)
@@ -70,6 +71,8 @@ async def diagnose_external_cluster(
         evidence = await ask_members(connection, effort=effort)
         if any(is_denied(each.status) for each in evidence.members):
             await require_permission(connection)
+        if deep:
+            evidence = await look_deeper(evidence, connection)
         admission = known.admission if known else await admission_of(evidence, connection)
     if known is None:
         ports, own = tuple(ports_of(evidence.members)), config.credentials
@@ -116,6 +119,12 @@ async def ask_members(
     return found
 
 
+async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) -> ClusterEvidence:
+    from etcdpilot.workflows.deep_look import with_keys
+
+    return await with_keys(evidence, connection)
+
+
 def is_denied(status: Known[MemberStatus] | Unknown) -> bool:
     """The member may be well, and this user may not see it."""
     return isinstance(status, Unknown) and "permission denied" in status.why
@@ -158,7 +167,11 @@ def with_recorded_members(
 
 
 async def diagnose_cluster(
-    context: ClusterContext, earlier: Diagnosis | None = None, *, effort: Effort | None = None
+    context: ClusterContext,
+    earlier: Diagnosis | None = None,
+    *,
+    effort: Effort | None = None,
+    deep: bool = False,
 ) -> Diagnosis:
     """Of the cluster of a cluster file, including its hosts and the state directory."""
     from etcdpilot.model.plans.plans import PlanningInput
@@ -205,7 +218,7 @@ async def diagnose_cluster(
         certificates_at=known.certificates_at if known else evidence.now,
         unseen_certificates=unseen,
     )
-    return diagnosis_of(evidence)
+    return diagnosis_of(await look_deeper(evidence, context.connection) if deep else evidence)
 
 
 def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:

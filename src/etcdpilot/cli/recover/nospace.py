@@ -20,10 +20,11 @@ from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, s
 )
 @shared(CHANGES)
 def nospace(call: Invocation, keep: int) -> None:
-    """Free space in a full database. Takes a backup, compacts, defragments one member at a time,
-    disarms the alarm and tests a write.
+    """Free space in a full or nearly full database. Takes a backup, compacts, defragments one
+    member at a time, disarms the alarm and tests a write.
 
-    Keys keep their values. Older history is deleted and remains only in the backup.
+    Keys keep their values. Older history is deleted and remains only in the backup. If the database
+    is still nearly full, the command fails, and says what fills it and what would free enough.
     """
     from etcdpilot.workflows.space import nospace_recovery
 

@@ -274,7 +274,8 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "DATA-007": Explanation(
         "Much of the database is free space",
-        "At least 100 MiB and 45 % of the file are free. etcd reuses this space, but does not return it.",
+        "45 % of the file are free, and at least 100 MiB or 5 % of the quota. In a file that is nearly full, 10 % of the quota "
+        "are enough. etcd reuses this space, but does not return it.",
         "It counts towards the quota, and makes backups and restarts slower.",
         Command("defrag") + " returns it, one member at a time.",
     ),
@@ -302,6 +303,33 @@ DIAGNOSES: dict[str, Explanation] = {
         "The disk of the data directory has less room than etcd needs for its log and for a second copy of the database.",
         "etcd stops when its disk is full. Without room for a copy, a database cannot be defragmented.",
         "Delete what does not belong to etcd from this disk, or enlarge it.",
+    ),
+    "DATA-013": Explanation(
+        "What fills the database",
+        "Keys and their history take more than half of the quota. The finding names the largest prefixes. Its sizes are "
+        "estimates, and it cannot tell the prefixes of deleted keys.",
+        "At the quota the whole cluster refuses writes.",
+        "If old revisions fill it: "
+        + Command("recover nospace --keep-revisions 0")
+        + ". Otherwise delete keys first, or raise the quota. For exact sizes, also of deleted keys: "
+        + Command("backup show latest --sizes")
+        + ".",
+    ),
+    "DATA-014": Explanation(
+        "A Kubernetes object cannot be decoded",
+        "A value of kube-apiserver is not valid protobuf, JSON or CBOR, or has the wrong kind. Encrypted values are not "
+        "checked.",
+        "kubectl cannot read, change or delete the object. Lists of its resource fail, and so do its controllers.",
+        "Write an older value back, from etcd's history or from a backup, or delete the key and create the object again. "
+        "The finding has the commands.",
+    ),
+    "DATA-015": Explanation(
+        "A test write failed",
+        "Members answer reads and no alarm is raised, but a key could not be written and deleted in time.",
+        "The writes of clients probably fail too.",
+        "Look for slow disks and for a client that writes too much, and read the log of the leader. To repeat the test: "
+        + Command("health")
+        + ".",
     ),
     "DISK-002": Explanation(
         "A disk is slow",
@@ -471,6 +499,33 @@ DIAGNOSES: dict[str, Explanation] = {
         "Patroni with the section `etcd` uses the v2 API. APISIX needs the gateway at /v3, which is new in etcd 3.4.",
         "The client cannot use the cluster.",
         "For Patroni, rename the section to `etcd3`. For APISIX, upgrade etcd.",
+    ),
+    "CONS-007": Explanation(
+        "A client leaks watchers",
+        "A member has at least 10,000 watchers, and its average client has more of them than there are keys. Or it has at "
+        "least 100,000, and over twice as many as keys and as clients.",
+        "Each watcher takes memory, and makes writes to its keys slower. The member can run out of memory.",
+        "Restart the client: its watchers end with its connection. Then let it cancel the watches that it no longer needs. "
+        + Command("top")
+        + " shows their number.",
+    ),
+    "CONS-008": Explanation(
+        "Watchers do not keep up",
+        "In two looks, a second apart, at least 100 events or 100 watchers were waiting. A client does not read its events, "
+        "or there are more than the member can send.",
+        "These clients work with old data. A watcher that falls behind a compaction is cancelled.",
+        "Restart the client if it hangs. Otherwise let it watch fewer keys, or write less.",
+    ),
+    "CONS-009": Explanation(
+        "A client leaks leases",
+        "At least 5,000 leases have no key. The metrics show only leases that were granted since a member started; "
+        + Command("doctor --deep")
+        + " counts all.",
+        "Leases take memory and space, and many that expire together delay other writes.",
+        "Let the client reuse or revoke its leases. Without renewal, they end after their TTL. Revoke one yourself only "
+        "when its client is stopped, because that deletes its keys: "
+        + Command.shell("etcdctl lease revoke ID")
+        + ".",
     ),
     "VER-001": Explanation(
         "The release has known bugs",

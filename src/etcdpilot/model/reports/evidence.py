@@ -1,6 +1,6 @@
 """What `doctor` judges: the answers of members, their metrics, their listeners and their hosts.
 
-Nothing in it is a key, a value of a key, or a secret.
+Nothing in it is a value of a key, or a secret. Only `contents` has names of keys.
 """
 
 from __future__ import annotations
@@ -25,7 +25,9 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.client_paths import GatewayAnswer
+    from etcdpilot.model.reports.contents import Contents
     from etcdpilot.model.reports.handshakes import Handshake
+    from etcdpilot.model.reports.health import Proof
     from etcdpilot.model.reports.status import Backups
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.entrances import Entrance
@@ -33,6 +35,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.returned import ReturnedMember
 
 NOT_ASKED = Unknown("it was not asked")
+BACKLOG = 100  # events or watchers; etcd buffers 128 answers for a client that does not read
 NO_OTHER_ADDRESSES = Addresses()
 UNKNOWN_ADMISSION = ClientAdmission()
 
@@ -92,10 +95,20 @@ class MemberMetrics:
     processor: float = 0.0  # seconds of processor time
     requests: tuple[tuple[str, int], ...] = ()  # by method of gRPC
     compacted_revision: int | None = None
+    keys: int | None = None  # also deleted ones, until they are compacted
+    watchers: int | None = None
+    watch_streams: int | None = None
+    slow_watchers: int = 0  # they have not got all events yet
+    pending_events: int = 0
+    new_leases: int = 0  # granted, less those that were revoked or have expired
     member_id: str = ""  # hex; of the member that they come from
     version: str = ""
     has_leader: bool | None = None
     raft_index: int | None = None
+
+    @property
+    def has_watch_backlog(self) -> bool:
+        return self.slow_watchers > 0 and max(self.slow_watchers, self.pending_events) >= BACKLOG
 
 
 def with_reports(
@@ -230,6 +243,8 @@ class ClusterEvidence:
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
     entrances: tuple[Entrance, ...] = ()
     admission: ClientAdmission = UNKNOWN_ADMISSION
+    contents: Known[Contents] | Unknown = NOT_ASKED  # only `doctor --deep` reads all keys
+    write: Proof | None = None  # and tests a write
 
     @property
     def auth_enabled(self) -> bool | None:

@@ -12,6 +12,12 @@ from dataclasses import dataclass
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
+from etcdpilot.model.etcd.space import (
+    FREE_SHARE,
+    is_nearly_full,
+    is_worth_defragmenting,
+    least_free_bytes,
+)
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
@@ -32,6 +38,7 @@ from etcdpilot.planning.converge.members import hand_over, leader_last
 
 MIB = 2**20
 ALARM = "of the alarm NOSPACE"  # follows `because`
+NEARLY_FULL = "the database is nearly full"
 # etcd writes the new database next to the old one, and then replaces it.
 ROOM_FACTOR = 1.1
 ROOM_LEFT = 64 * MIB  # the log preallocates its files
@@ -41,11 +48,12 @@ ROOM_LEFT = 64 * MIB  # the log preallocates its files
 class Worth:
     """How much free space in a database justifies defragmentation; both values must be reached.
 
-    `share`: of the database's size, from 0 to 1. `bytes`: the free space.
+    `share`: of the database's size, from 0 to 1. `bytes`: the free space. Without both, it is
+    worth it whenever `doctor` suggests it.
     """
 
-    share: float = 0.45
-    bytes: int = 100 * MIB
+    share: float | None = None
+    bytes: int | None = None
 
 
 def defrag_plan(
@@ -69,12 +77,16 @@ def defrag_plan(
 
 
 def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0, *, prove: bool = True) -> Plan:
-    """Without the alarm, only check the cluster, if `prove`. `up_to`: the last revision that a
-    saved plan compacts."""
+    """Without the alarm, nothing is done unless `prove`: then a database that is nearly full gets
+    room too, and any other is only checked. `up_to`: the last revision that a saved plan
+    compacts."""
     alarms = [each for each in inputs.observed.etcd.alarms if each.type is AlarmType.NOSPACE]
     if not alarms and not prove:
         return plan_of(inputs, without=NO_HOST_CHANGES)
-    if not alarms:
+    statuses = statuses_of(inputs.observed).values()
+    if not alarms and not any(
+        is_nearly_full(each.db_size, each.db_size_quota) for each in statuses
+    ):
         return judged(inputs, [ProveWrite()], [])
     names = {entry.id: name for name, entry in inputs.entries.items()}
     raised = tuple(sorted({names.get(each.member_id, as_hex(each.member_id)) for each in alarms}))
@@ -92,14 +104,16 @@ def nospace_steps(
     revision = safe_revision(statuses, keep)
     if up_to:
         revision = min(revision, up_to)
-    yield SaveSnapshot("the next step deletes old revisions" if revision > 1 else ALARM)
+    reason = ALARM if raised else NEARLY_FULL
+    yield SaveSnapshot("the next step deletes old revisions" if revision > 1 else reason)
     if revision > 1:
         yield CompactHistory(
             revision,
-            f"{ALARM}; the last {keep} revisions are kept for clients that still read them",
+            f"{reason}; the last {keep} revisions are kept for clients that still read them",
         )
-    yield from defrag_steps(inputs, dict.fromkeys(statuses, ALARM))
-    yield DisarmNoSpace(raised)
+    yield from defrag_steps(inputs, dict.fromkeys(statuses, reason))
+    if raised:
+        yield DisarmNoSpace(raised)
     yield ProveWrite()
 
 
@@ -127,7 +141,11 @@ def statuses_of(observed: Observation) -> dict[str, MemberStatus]:
 
 def is_worth_it(status: MemberStatus, worth: Worth) -> bool:
     free = free_bytes(status)
-    return free >= worth.bytes and free >= worth.share * status.db_size
+    if worth == Worth():
+        return is_worth_defragmenting(status.db_size, status.db_size - free, status.db_size_quota)
+    least = least_free_bytes(status.db_size_quota) if worth.bytes is None else worth.bytes
+    share = FREE_SHARE if worth.share is None else worth.share
+    return free >= least and free >= share * status.db_size
 
 
 def free_bytes(status: MemberStatus) -> int:
