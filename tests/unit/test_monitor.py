@@ -15,7 +15,7 @@ import pytest
 from prometheus_client import CollectorRegistry, generate_latest
 
 from etcdpilot.diagnosing import thresholds
-from etcdpilot.diagnosing.forecast import days_until_full, growth
+from etcdpilot.diagnosing.forecast import forecast_from
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.features.monitor import client_certificate
 from etcdpilot.features.monitor.dashboard import dashboard_document
@@ -297,11 +297,33 @@ def test_differing_data_is_reported_until_the_data_is_compared_again() -> None:
 def test_a_steadily_growing_database_gets_a_forecast() -> None:
     hour = timedelta(hours=1).total_seconds()
     sizes = [(number * hour, number * 100) for number in range(25)]
-    assert growth(sizes) == pytest.approx(100 / hour)
-    assert days_until_full(sizes, 2400 + 4800) == pytest.approx(2)
+    found = forecast_from(sizes, 2400 + 4800)
+    assert (found.growth, found.period, found.days) == pytest.approx((100 / hour, 24 * hour, 2))
+    assert forecast_from(sizes, -1).days == math.inf  # the quota is switched off
 
 
-def test_a_database_that_does_not_grow_gets_no_forecast() -> None:
-    assert days_until_full([(0, 100), (3600, 100)], 200) == math.inf
-    assert days_until_full([(0, 100), (60, 200)], 300) == math.inf  # too short for a forecast
-    assert days_until_full([(0, 100), (3600, 200)], -1) == math.inf  # the quota is switched off
+def steady(seconds, rate=100):
+    """A size every five seconds, until the time 0."""
+    return [(at, 10**8 + rate * at) for at in range(-seconds, 1, 5)]
+
+
+def test_a_database_that_does_not_grow_is_never_full() -> None:
+    found = forecast_from(steady(3600, rate=0), 10**9)
+    assert (found.days, found.time_left) == (math.inf, "") and "did not grow" in found.trend
+
+
+@pytest.mark.parametrize(
+    "sizes", [[], steady(300), [(-3600, 1), (0, 2)], [(-86400, 1), *steady(60)]]
+)
+def test_too_little_data_gives_no_forecast(sizes) -> None:
+    assert forecast_from(sizes, 10**9) is None
+
+
+@pytest.mark.parametrize("age", [1300, 3600, 86400])
+def test_one_small_early_backup_does_not_bend_the_forecast(age) -> None:
+    assert forecast_from([(-age, 20_000), *steady(1200)], 10**9).growth == pytest.approx(100)
+
+
+def test_a_quiet_quarter_of_an_hour_does_not_outvote_a_week_of_backups() -> None:
+    backups = [(-86400 * day, 10**8 - 864_000 * day) for day in range(7, 0, -1)]
+    assert forecast_from([*backups, *steady(900, rate=0)], 10**9).growth == pytest.approx(10)

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.console.documents import dump
+from etcdpilot.diagnosing.forecast import Forecast
 from etcdpilot.features.top.activity import activity
 from etcdpilot.features.top.command import document_of
 from etcdpilot.features.top.rates import View, view_of
@@ -103,8 +104,9 @@ def test_writes_are_grouped_by_the_first_two_parts_of_their_keys() -> None:
 
 
 def test_the_growth_of_the_database_is_shown() -> None:
-    grown = view(growth=MIB / 3600, days_until_full=2.5)
-    assert "Database: 15.0 MiB in use, grows 1.0 MiB an hour, full in 2 days" in lines(grown)
+    grown = view(forecast=Forecast(MIB / 3600, 3 * 3600, 2.5))
+    assert lines(grown)[-1].endswith("full in 2 days; grew 1.0 MiB an hour for 3 hours")
+    assert lines(view())[-1].endswith("not enough data yet")
 
 
 def test_the_json_of_a_database_that_does_not_grow_is_valid() -> None:
@@ -141,3 +143,9 @@ def test_an_interrupted_change_is_shown(tmp_path: Path) -> None:
         activity(state, LATER)
         == "upgrade 3.6 was interrupted 10 s ago. To finish it, run it again."
     )
+
+
+def test_watchers_and_their_streams_are_shown() -> None:
+    found = view(sample(2, watchers=900, watch_streams=3, slow_watchers=2))
+    assert "Watchers: 900 on 3 streams, 2 slow" in lines(found)
+    assert document_of(found)["members"][1]["watchers"] == 900

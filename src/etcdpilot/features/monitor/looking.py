@@ -20,7 +20,7 @@ from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.data import digests_in, quota_of
-from etcdpilot.diagnosing.forecast import days_until_full
+from etcdpilot.diagnosing.forecast import forecast_from
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups
 from etcdpilot.libs.values import dataclass
@@ -213,4 +213,5 @@ def forecast(context: ClusterContext, found: Diagnosis) -> float:
     except (OSError, EtcdpilotError):
         return math.inf
     quota = quota_of(name, statuses[name], found.evidence)
-    return math.inf if quota is None else days_until_full(sizes, quota)
+    expected = None if quota is None else forecast_from(sizes, quota)
+    return expected.days if expected else math.inf

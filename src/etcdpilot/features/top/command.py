@@ -213,6 +213,9 @@ def document_of(view: View) -> dict[str, Any]:
     """Times in seconds, sizes in bytes, rates a second. JSON has no infinity: null instead."""
     writes = [asdict(each) | {"prefix": printable(each.prefix)} for each in view.writes]
     document = asdict(view) | {"writes": writes, "requests": dict(view.requests)}
+    forecast = document.pop("forecast") or {"growth": 0.0, "period": None, "days": None}
+    document |= {"growth": forecast["growth"], "growth_period": forecast["period"]}
+    document["days_until_full"] = forecast["days"]
     for each in (document, *document["members"]):
         each |= {name: None for name, value in each.items() if value == math.inf}
     return document

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.forecast import days_until_full, growth
+from etcdpilot.diagnosing.forecast import Forecast, forecast_from
 from etcdpilot.features.top.sampling import MemberSample, PrefixWrites, TopSample
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Known, Unknown
@@ -41,6 +40,9 @@ class MemberView:
     requests: float | None = None
     processor: float | None = None  # 1 is one core
     memory: int | None = None
+    watchers: int | None = None
+    watch_streams: int | None = None
+    slow_watchers: int | None = None
 
     @property
     def works(self) -> bool:
@@ -49,7 +51,7 @@ class MemberView:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """`activity`: what etcdpilot does, or did last. `growth`: bytes a second."""
+    """`activity`: what etcdpilot does, or did last. `forecast`: None with too little data."""
 
     name: str
     at: datetime
@@ -59,8 +61,7 @@ class View:
     requests: tuple[tuple[str, float], ...]
     writes: tuple[PrefixWrites, ...]
     writes_problem: str = ""
-    growth: float = 0.0
-    days_until_full: float = math.inf
+    forecast: Forecast | None = None
     activity: str = ""
 
 
@@ -101,8 +102,7 @@ def view_of(
         requests_between(earlier, now),
         writes,
         writes_problem,
-        growth(sizes),
-        days_until_full(sizes, quota),
+        forecast_from(sizes, quota),
         activity,
     )
 
@@ -144,7 +144,14 @@ def member_view(member: MemberSample, earlier: TopSample, now: TopSample) -> Mem
     if not isinstance(member.metrics, Known):
         return view
     metrics = member.metrics.value
-    view = replace(view, quota=view.quota or metrics.quota, memory=metrics.memory)
+    view = replace(
+        view,
+        quota=view.quota or metrics.quota,
+        memory=metrics.memory,
+        watchers=metrics.watchers,
+        watch_streams=metrics.watch_streams,
+        slow_watchers=metrics.slow_watchers,
+    )
     before = metrics_before(member, earlier)
     seconds = (now.at - earlier.at).total_seconds()
     if before is None or seconds <= 0:

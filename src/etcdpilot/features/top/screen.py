@@ -9,6 +9,7 @@ from rich.text import Text
 
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, printable
+from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA
 from etcdpilot.diagnosing.thresholds import (
     QUOTA_ERROR,
     QUOTA_WARNING,
@@ -22,7 +23,6 @@ from etcdpilot.model.units import milliseconds, plural, size
 GOOD, WARNING, BAD, FAINT, HEAD = "green", "yellow", "bold red", "dim", "bold"
 BESIDE = 100  # columns from which on requests and writes are side by side
 LEAST_ROWS = 3  # of a table that is worth showing
-HOUR, LONG_DAYS = 3600, 1000
 Cell = tuple[str, str]  # text and style
 
 
@@ -36,7 +36,7 @@ class Column:
 def frame(view: View, width: int, height: int) -> list[Text]:
     """At most `height` lines of at most `width` columns. The most important come first."""
     lines = [headline(view), Text(), *member_lines(view, width)]
-    below = [database_line(view)]
+    below = [*watcher_lines(view), database_line(view)]
     if view.activity:
         below.append(Text(f"etcdpilot: {clean(view.activity)}"))
     rows = height - len(lines) - len(below) - 2
@@ -176,12 +176,30 @@ def request_lines(view: View, height: int) -> list[Text]:
     return lines
 
 
+def watcher_lines(view: View) -> Iterator[Text]:
+    """Of all members together, and of the one that has the most."""
+    members = [each for each in view.members if each.watchers is not None]
+    if not members:
+        return
+    watchers = sum(each.watchers or 0 for each in members)
+    streams = sum(each.watch_streams or 0 for each in members)
+    line = Text(f"Watchers: {watchers} on {plural(streams, 'stream')}")
+    if slow := sum(each.slow_watchers or 0 for each in members):
+        line.append(f", {slow} slow", WARNING)
+    most = max(members, key=lambda each: each.watchers or 0)
+    if most.watchers and len(members) > 1:
+        line.append(f"; {clean(most.name)} has {most.watchers}")
+    yield line
+
+
 def database_line(view: View) -> Text:
     used = max((member.used for member in view.members if member.used is not None), default=None)
     line = Text(f"Database: {size(used)} in use")
-    if used is not None and view.growth > 0:
-        line.append(f", grows {size(round(view.growth * HOUR))} an hour")
-        if view.days_until_full < LONG_DAYS:
-            days = plural(math.floor(view.days_until_full), "day")
-            line.append(f", full in {days}", WARNING if view.days_until_full < 7 else "")
-    return line
+    forecast = view.forecast
+    if used is None:
+        return line
+    if forecast is None:
+        return line.append(f"; growth: {TOO_LITTLE_DATA}", FAINT)
+    if forecast.time_left:
+        line.append(f", full in {forecast.time_left}", WARNING if forecast.days < 7 else "")
+    return line.append(f"; {forecast.trend}")

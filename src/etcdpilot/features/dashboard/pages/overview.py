@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.console.diagnosis import diagnosis_document
 from etcdpilot.console.documents import status_document
 from etcdpilot.console.status import quorum_text
-from etcdpilot.diagnosing.forecast import days_until_full
+from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA, Forecast, forecast_from
 from etcdpilot.diagnosing.thresholds import QUOTA_ERROR, QUOTA_WARNING
 from etcdpilot.features.dashboard.html import Content, Html, tag
 from etcdpilot.features.dashboard.layout import (
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.reports.certificate_rows import CertificateRow
 
-SOON_DAYS, FARTHEST_DAYS = 30, 3650
+SOON_DAYS = 30
 
 
 def clusters_page(clusters: Sequence[WatchedCluster]) -> Page:
@@ -211,20 +211,21 @@ def quota_days(cluster: WatchedCluster) -> tuple[str, str, str, str]:
     share = taken[-1].size / quota
     note = f"{share:.0%} of {size(quota)} is used"
     kind = "bad" if share > QUOTA_ERROR else "warn" if share > QUOTA_WARNING else "good"
-    days = quota_forecast(cluster)
-    if days is None:
-        return title, "not soon", note, kind
-    return title, f"{days:.0f} d", note, "warn" if days < SOON_DAYS and kind == "good" else kind
+    forecast = quota_forecast(cluster)
+    if forecast is None:
+        return title, "?", f"{note}; {TOO_LITTLE_DATA}", kind
+    if forecast.days < SOON_DAYS and kind == "good":
+        kind = "warn"
+    return title, forecast.time_left or "not soon", f"{note}; {forecast.trend}", kind
 
 
-def quota_forecast(cluster: WatchedCluster) -> float | None:
-    """Days until the largest database is full. None if that is not in sight. From the sizes of
-    backups, which reach back farther, and those seen by this server."""
+def quota_forecast(cluster: WatchedCluster) -> Forecast | None:
+    """Of the largest database. From the sizes of backups, which reach back farther, and those seen
+    by this server."""
     stored = cluster.backups.backups if cluster.backups else ()
     points = [(each.taken_at.timestamp(), each.size) for each in stored]
     points += [(each.at, each.size) for each in cluster.samples.taken]
-    days = days_until_full(sorted(points), quota_of(cluster))
-    return days if days <= FARTHEST_DAYS else None
+    return forecast_from(sorted(points), quota_of(cluster))
 
 
 def findings_view(cluster: WatchedCluster, *, changes: bool) -> Html:

@@ -48,9 +48,12 @@ async def space_page(cluster: WatchedCluster, *, changes: bool, measure: bool) -
         ("forecast", forecast_view(cluster)),
         ("prefixes", prefixes_view(cluster, shares, failed, measure=measure)),
     ]
+    forecast = quota_forecast(cluster)
     document: dict[str, Any] = {
         "quota": quota_of(cluster),
-        "days_until_quota": quota_forecast(cluster),
+        "days_until_quota": forecast.days if forecast and forecast.time_left else None,
+        "growth": forecast and forecast.growth,
+        "growth_period": forecast and forecast.period,
         "members": {row.name: {"size": row.db_size, "in_use": row.db_size_in_use} for row in rows},
         "prefixes": shares
         and [
@@ -99,11 +102,13 @@ def members_view(
 
 def forecast_view(cluster: WatchedCluster) -> Html:
     samples, quota = cluster.samples.taken, quota_of(cluster)
-    days = quota_forecast(cluster)
-    if days is not None:
-        text = f"If it goes on growing like this, the quota of {size(quota)} is reached in {days:.0f} days."
+    forecast = quota_forecast(cluster)
+    if forecast is None:
+        text = "Not enough data yet. A forecast needs sizes from at least ten minutes."
     else:
-        text = f"As far as this dashboard has seen, the database does not grow towards its quota of {size(quota)}."
+        text = f"The database {forecast.trend}."
+        if forecast.time_left:
+            text += f" At this rate, it reaches its quota of {size(quota)} in {forecast.time_left}."
     if len(samples) < 2:
         return joined([tag("h2", "Forecast"), tag("p", text)])
     axis = Axis(samples[0].at, samples[-1].at)
