@@ -60,6 +60,7 @@ def test_upkeep_fails_before_the_certificates_of_adopted_members_expire(begin):
     assert upkeep.code == 1 and VALID not in upkeep.text
     assert f"{company.TLS}/etcd.pem: expires in" in user.type("pki status").text
     assert followable(user, upkeep)[0] == ("restart",)
+    assert followable(user, user.type("status")) == [("restart",)]
     assert do(user, first_finding(user)) == "restart"
     is_content(user)
 
@@ -124,6 +125,7 @@ def test_after_all_certificates_have_expired_the_first_remedy_is_a_rescue(begin,
         fault(user, "reboot", number)
     finding = first_finding(user)
     assert "expired on" in finding["what"]
+    assert followable(user, user.type("status")) == [("pki", "rescue")], user.transcript[-1]
     assert do(user, finding) == "pki rescue"
     is_content(user)
 
@@ -171,8 +173,10 @@ def test_upkeep_fails_for_certificates_that_only_the_user_can_renew(begin, origi
     assert upkeep.code == 1 and "expires in 14 days" in upkeep.text
 
 
-def test_doctor_looks_at_each_host_once(begin, monkeypatch):
+def test_in_a_healthy_cluster_doctor_looks_at_each_host_once_and_status_at_none(begin, monkeypatch):
     user, looks, look = begin(), [], MemoryHost.look
     monkeypatch.setattr(MemoryHost, "look", lambda *given: looks.append(1) or look(*given))
+    user.type("status")
+    assert not looks
     user.type("doctor")
     assert len(looks) == 3

@@ -38,12 +38,18 @@ async def look_at_status(
 ) -> Status:
     from etcdpilot.workflows import opening
     from etcdpilot.workflows.status import status_of_cluster, status_of_external_cluster
+    from etcdpilot.workflows.status_certificates import (
+        with_certificates,
+        with_external_certificates,
+    )
 
     if isinstance(chosen, ExternalCluster):
-        return await status_of_external_cluster(chosen.config(), chosen.name)
+        config = chosen.config()
+        found = await status_of_external_cluster(config, chosen.name)
+        return await with_external_certificates(found, config)
     async with opening.open_cluster(chosen.wanted, chosen.state) as context:
         external.log_in(context.connection)
-        return await status_of_cluster(context, with_hosts=True)
+        return await with_certificates(await status_of_cluster(context, with_hosts=True), context)
 
 
 async def look_at_health(

@@ -8,6 +8,7 @@ from etcdpilot.diagnosing import returned
 from etcdpilot.diagnosing.cluster_state import CLUSTER, lost_data_finding
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.learners import without_learners
+from etcdpilot.model.reports.certificate_rows import is_blocking, is_of_certificate
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.reports.status import Backups, MemberRow, Status
 from etcdpilot.model.sentences import listed
@@ -56,6 +57,9 @@ def status_text(status: Status) -> str:
         lines.append(shown("  Writes are refused. To recover:  " + Command("recover nospace")))
     if status.backups and (status.backups.newest or status.backups.wanted_every):
         lines.append(backups_text(status.backups))
+    if status.has_unseen_consumers:
+        check = "  To check the certificates of consumers too:  " + Command("pki status")
+        lines.append(shown(check))
     if status.backups:
         lines += [wrapped("! ", each.warning) for each in status.backups.missing_schedules]
     return "\n".join(lines)
@@ -68,6 +72,9 @@ def worst_text(status: Status) -> str:
         return ""
     if found.rule == returned.RULE or (found.where == CLUSTER and not status.quorum.voters):
         return f"{wrapped('! ', f'{clean(found.what)} {found.why}')}\n  {shown(found.remedy)}"
+    if is_of_certificate(found):
+        what = wrapped("! ", f"{clean(found.where)}: {clean(found.what)}")
+        return f"{what}\n{shown(Remedy(found.remedy).indented('  '))}"
     more = "  To see all findings, and what to do, use `doctor` in place of `status`."
     if any(row.name == found.where and row.errors for row in status.members):
         return more  # `status_text` has said what is wrong with this member
@@ -76,7 +83,7 @@ def worst_text(status: Status) -> str:
 
 def suggested_commands(status: Status, wanted: ClusterSpec) -> list[Remedy]:
     """What to type if members of the cluster file are down or absent. Empty if none is."""
-    if status.returned:
+    if status.returned or (status.worst and is_blocking(status.worst)):
         return []  # `worst_text` says it
     for refused in status.observed.refusing.values() if status.observed else ():
         return [Remedy(refused.remedy).indented("  ")]

@@ -109,6 +109,7 @@ class Status:
     returned: tuple[ReturnedMember, ...] = ()  # they answer with a former ID of this cluster
     inquiry: Inquiry | None = None  # what was seen of members that gave no status
     lost: tuple[tuple[str, str], ...] = ()  # members that must not start, and how their data is
+    has_unseen_consumers: bool = False  # their certificates are on hosts that were not asked
 
     @property
     def entrances(self) -> tuple[Entrance, ...]:
