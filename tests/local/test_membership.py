@@ -347,7 +347,7 @@ def test_replacing_a_member_without_quorum_is_refused(cluster: Cluster):
     shutil.rmtree(cluster.state / "members" / "etcd-1" / "data")
     refused = cluster.run("member", "replace", "etcd-1", "--yes", code=3).err
     assert (
-        "the cluster has no quorum" in refused and "1 of 2 voters runs without a leader" in refused
+        "the cluster has no quorum" in refused and "1 of 2 voters answer, 2 are needed" in refused
     )
 
 
