@@ -1,0 +1,76 @@
+"""The codes of `doctor` about the clients of a cluster. Part of diagnosis_codes.py."""
+
+from __future__ import annotations
+
+from etcdpilot.model.advice import Command
+from etcdpilot.model.codes.explanation import Explanation
+
+CONSUMER_CODES: dict[str, Explanation] = {
+    "CONS-001": Explanation(
+        "A program has outdated endpoints",
+        "The API server of Kubernetes, or Patroni, was given endpoints that are not those of the present members.",
+        "If all members in its list fail, the program stops, although the cluster works.",
+        "Correct its endpoints. "
+        + Command("env --for kube-apiserver")
+        + " and `--for patroni` print them.",
+    ),
+    "CONS-002": Explanation(
+        "A liveness probe restarts etcd when the database is full",
+        "The kubelet asks `/health`, which fails while the alarm NOSPACE is raised.",
+        "etcd is restarted again and again, which makes it harder to free space.",
+        "Set the path of the probe to `/health?exclude=NOSPACE&serializable=true`.",
+    ),
+    "CONS-003": Explanation(
+        "The HTTP gateway is not served",
+        "gRPC works at the client URL, but JSON over HTTP does not. `enable-grpc-gateway` is false, which is the default "
+        "of etcd 3.4 with a configuration file, or `listen-client-http-urls` moves it to another port.",
+        "Patroni and APISIX use only the gateway.",
+        "If a client needs it, set `enable-grpc-gateway: true`, or give the client the other port.",
+    ),
+    "CONS-004": Explanation(
+        "The HTTP gateway cannot connect to its own member",
+        "The gateway is a gRPC client of its member, and shows the server certificate as its client certificate.",
+        "gRPC works, but all requests of Patroni and APISIX fail.",
+        "Use a server certificate with the usage “client auth”, signed by a CA in `trusted-ca-file`.",
+    ),
+    "CONS-005": Explanation(
+        "The HTTP gateway refuses a certificate with a common name",
+        "While authentication and `client-cert-auth` are on, the gateway answers 400 to every client whose certificate "
+        "has a common name.",
+        "A certificate that works with etcdctl does not work with Patroni or APISIX.",
+        "Give these clients a user with a password, and a certificate without a common name.",
+    ),
+    "CONS-006": Explanation(
+        "A client uses an API that the cluster does not serve",
+        "Patroni with the section `etcd` uses the v2 API. APISIX needs the gateway at /v3, which is new in etcd 3.4.",
+        "The client cannot use the cluster.",
+        "For Patroni, rename the section to `etcd3`. For APISIX, upgrade etcd.",
+    ),
+    "CONS-007": Explanation(
+        "A client leaks watchers",
+        "A member has at least 10,000 watchers, and its average client has more of them than there are keys. Or it has at "
+        "least 100,000, and over twice as many as keys and as clients.",
+        "Each watcher takes memory, and makes writes to its keys slower. The member can run out of memory.",
+        "Restart the client: its watchers end with its connection. Then let it cancel the watches that it no longer needs. "
+        + Command("top")
+        + " shows their number.",
+    ),
+    "CONS-008": Explanation(
+        "Watchers do not keep up",
+        "In two looks, a second apart, at least 100 events or 100 watchers were waiting. A client does not read its events, "
+        "or there are more than the member can send.",
+        "These clients work with old data. A watcher that falls behind a compaction is cancelled.",
+        "Restart the client if it hangs. Otherwise let it watch fewer keys, or write less.",
+    ),
+    "CONS-009": Explanation(
+        "A client leaks leases",
+        "At least 5,000 leases have no key. The metrics show only leases that were granted since a member started; "
+        + Command("doctor --deep")
+        + " counts all.",
+        "Leases take memory and space, and many that expire together delay other writes.",
+        "Let the client reuse or revoke its leases. Without renewal, they end after their TTL. Revoke one yourself only "
+        "when its client is stopped, because that deletes its keys: "
+        + Command.shell("etcdctl lease revoke ID")
+        + ".",
+    ),
+}
