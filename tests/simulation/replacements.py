@@ -25,9 +25,10 @@ from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.model import member_refs
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.observing import clock, consumers, handshake, listeners
+from etcdpilot.observing import clock, consumers, handshake, listeners, own_machine
 from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting
 from etcdpilot.rendering import marker, running
@@ -104,7 +105,7 @@ def of_etcdpilot(stage):
         ),
         local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
         install.hash_in_advance: lambda directory: None,
-        v2_api.is_served: lambda connection: asyncio.sleep(0, False),
+        v2_api.v2_store_of: lambda connection: asyncio.sleep(0, V2Store.OFF),
         waiting.first_answer: forbidden,
         **{function: lru_cache(1024)(function) for function in PURE},
         # No program runs on the machine of the user.
@@ -113,6 +114,7 @@ def of_etcdpilot(stage):
         ),
         consumers.files_here: lambda: iter(()),
         consumers.is_here: lambda host: False,
+        own_machine.find_own_etcds: lambda: (),
     }
 
 

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cryptography.hazmat.primitives.serialization import Encoding
 
 from etcdpilot import diagnosing
 from etcdpilot.diagnosing.gaps import gaps
@@ -20,14 +19,24 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, Header
+from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep, Refusal
+from etcdpilot.model.reports.client_paths import (
+    Addresses,
+    ClientAdmission,
+    GatewayAnswer,
+    GatewayState,
+    Obstacle,
+)
+from etcdpilot.model.reports.contents import Contents, Undecodable
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.status import Backups, MissingSchedule
-from etcdpilot.model.spec.certificates import AuthoritySpec
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
+from etcdpilot.model.state.entrances import Entrance, EntranceKind
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.state.returned import ReturnedMember
@@ -35,10 +44,9 @@ from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing import consumers
 from etcdpilot.observing.causes import cause_in
+from etcdpilot.observing.consumers import APISIX, consumers_in
 from etcdpilot.observing.evidence import assigned
 from etcdpilot.observing.metrics import ahead_by, read_arguments, read_metrics
-from etcdpilot.observing.served_certificates import of_authorities
-from etcdpilot.pki.authority import make_authority
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.workflows.diagnose import (
     ask_members,
@@ -260,7 +268,7 @@ FAULTS: dict[str, Fault] = {
         "cluster",
     ),
     "the v2 API is on": (
-        cluster_evidence(member(2, status={"version": "3.5.35"}, **started_with("--enable-v2"))),
+        cluster_evidence(member(2, status={"version": "3.5.35"}, v2=Known(V2Store.HAS_KEYS))),
         "VER-002",
         "cluster",
     ),
@@ -278,6 +286,38 @@ FAULTS: dict[str, Fault] = {
         ),
         "DISK-002",
         "m1",
+    ),
+    "a client leaks watchers": (
+        cluster_evidence(member(2, metrics={"watchers": 20_000, "watch_streams": 1, "keys": 5})),
+        "CONS-007",
+        "m2",
+    ),
+    "a client does not read its events": (
+        cluster_evidence(member(2, metrics={"slow_watchers": 1, "pending_events": 129})),
+        "CONS-008",
+        "m2",
+    ),
+    "a client leaks leases": (
+        cluster_evidence(member(2, metrics={"new_leases": 9000, "keys": 5})),
+        "CONS-009",
+        "cluster",
+    ),
+    "keys take half of the quota": (
+        cluster_evidence(
+            member(2, status={"db_size": GIB, "db_size_in_use": GIB}), contents=Known(Contents(()))
+        ),
+        "DATA-013",
+        "cluster",
+    ),
+    "an object of Kubernetes is damaged": (
+        cluster_evidence(contents=Known(Contents((), (Undecodable(b"/a", "cut short", 7),), 1))),
+        "DATA-014",
+        "/a",
+    ),
+    "a write fails": (
+        cluster_evidence(write=Proof("a write", "", False, "too many requests")),
+        "DATA-015",
+        "cluster",
     ),
     "members are far apart": (
         cluster_evidence(member(1, metrics={"round_trips": (("2", slow(0.2048)),)})),
@@ -315,6 +355,11 @@ FAULTS: dict[str, Fault] = {
     "a release without maintenance": (
         cluster_evidence(*(member(number, status={"version": "3.4.45"}) for number in (1, 2, 3))),
         "VER-005",
+        "m1, m2 and m3",
+    ),
+    "a minor release that is newer than the table": (
+        cluster_evidence(*(member(number, status={"version": "3.9.0"}) for number in (1, 2, 3))),
+        "VER-006",
         "m1, m2 and m3",
     ),
     "a member that is down has an empty disk": (
@@ -474,11 +519,54 @@ FAULTS: dict[str, Fault] = {
         "m2",
     ),
     "https without client certificates": (
-        cluster_evidence(
-            member(2, **started_with("--advertise-client-urls=https://10.0.0.12:2379"))
-        ),
+        cluster_evidence(admission=ClientAdmission(False, ("m2",))),
         "AUTH-002",
         "m2",
+    ),
+    "a member has moved": (
+        cluster_evidence(
+            member(
+                2,
+                **started_with(
+                    "--initial-advertise-peer-urls=https://10.0.0.9:2380",
+                    "--listen-peer-urls=https://10.0.0.9:2380",
+                ),
+            )
+        ),
+        "CLU-028",
+        "m2",
+    ),
+    "a member advertises the wrong scheme": (
+        cluster_evidence(
+            member(2, addresses=Addresses((("http://10.0.0.12:2379", Obstacle.OTHER_SCHEME),)))
+        ),
+        "CLU-029",
+        "m2",
+    ),
+    **{
+        f"the gateway is {state.value}": (
+            cluster_evidence(member(2, gateway=Known(GatewayAnswer(state, "/v3", said="refused")))),
+            rule,
+            where,
+        )
+        for state, rule, where in (
+            (GatewayState.OFF, "CONS-003", "m2"),
+            (GatewayState.BROKEN, "CONS-004", "m2"),
+            (GatewayState.REFUSES_COMMON_NAME, "CONS-005", "cluster"),
+        )
+    },
+    "APISIX meets the gateway of an old release": (
+        cluster_evidence(
+            member(2, gateway=Known(GatewayAnswer(GatewayState.WORKS, "/v3beta"))),
+            consumers=consumers_in("m1", {APISIX: f"deployment: {{etcd: {{host: [{KNOWN[0]}]}}}}"}),
+        ),
+        "CONS-006",
+        "m1",
+    ),
+    "the endpoint is a load balancer": (
+        cluster_evidence(entrances=(Entrance("lb", "https://lb:2379", EntranceKind.BALANCER, ()),)),
+        "CLU-030",
+        "cluster",
     ),
     "a user who may see nothing": (
         cluster_evidence(
@@ -522,10 +610,12 @@ def test_the_first_finding_is_the_cause_of_the_fault(fault: str) -> None:
 
 def test_a_healthy_cluster_has_no_findings() -> None:
     assert diagnose(cluster_evidence()) == ()
+    deep = "a write, and the keys themselves: etcdpilot doctor --deep"
     assert tuple(gaps(cluster_evidence())) == (
         "the hosts: this cluster is reached only through its endpoints",
+        deep,
     )
-    assert tuple(gaps(cluster_evidence(**managed(2)))) == ()
+    assert tuple(gaps(cluster_evidence(**managed(2)))) == (deep,)
 
 
 def test_a_member_that_has_just_joined_is_not_reported() -> None:
@@ -686,6 +776,7 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     files = set(Path(diagnosing.__path__[0]).glob("*.py"))
     texts = "".join(path.read_text() for path in files if path.name != "machines.py")
     rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {NOT_SHOWN}
+    rules -= {"TLS-003", "TLS-004"}  # found by the checks of certificates, and only looked up here
     found = {each.rule for evidence, _, _ in FAULTS.values() for each in diagnose(evidence)}
     assert rules - found == set()
     assert rules <= set(EXPLANATIONS)
@@ -777,15 +868,6 @@ def test_the_clock_difference_is_read_from_an_http_response() -> None:
 
 
 ACCESS = "--endpoints m1,m2 --user root"
-
-
-def test_a_ca_that_expires_soon_is_reported() -> None:
-    begin = datetime(2026, 1, 1, tzinfo=UTC)
-    authority = make_authority(AuthoritySpec("ca", "etcd-ca", lifetime=timedelta(days=100)), begin)
-    ca = authority.certificate.public_bytes(Encoding.PEM)
-    found = [*of_authorities(ca, begin + timedelta(days=50))]
-    assert [(each.rule, each.severity) for each in found] == [("TLS-002", Severity.ERROR)]
-    assert found[0].what.startswith("The CA certificate etcd-ca expires in")
 
 
 def test_a_pipe_in_place_of_a_settings_file_does_not_block_the_diagnosis(

@@ -7,6 +7,7 @@ hold the same data. The key has a lease, so that an interrupted check leaves not
 from __future__ import annotations
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.errors import Denied
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import AlarmType
@@ -20,7 +21,7 @@ from etcdpilot.observing.members import DECIDING_SECONDS, ask
 PREFIX = "/etcdpilot/health/"
 LEASE_SECONDS = 30
 PROOF_SECONDS = 3.0
-READ, WRITE = "a read", "a write"
+READ, WRITE = ProofOf.READ, "a write"
 SAME_CLUSTER = "all members in the same cluster"
 
 
@@ -91,7 +92,7 @@ async def write_proof(connection: ClusterConnection, key: str) -> Proof:
         deleted = await client.kv.delete(key, timeout=PROOF_SECONDS)
         await client.leases.revoke(lease.id, timeout=PROOF_SECONDS)
     except ClusterFailed as error:
-        return Proof(WRITE, "", False, why_failed(error))
+        return Proof(WRITE, "", False, why_failed(error), checked=not isinstance(error, Denied))
     if deleted.deleted != 1:
         return Proof(WRITE, "", False, "the new key was already deleted")
     return Proof(WRITE, "", True)
@@ -99,8 +100,6 @@ async def write_proof(connection: ClusterConnection, key: str) -> Proof:
 
 def why_failed(error: ClusterFailed) -> Advice:
     """In one line. A user without the permission learns what is missing."""
-    from etcdpilot.etcd.errors import Denied
-
     return (
         f"not checked. {error.what} " + error.advice
         if isinstance(error, Denied)
@@ -108,13 +107,19 @@ def why_failed(error: ClusterFailed) -> Advice:
     )
 
 
+def is_shared(name: str, connection: ClusterConnection) -> bool:
+    """Whether it is a load balancer or a proxy: those are called by their URL."""
+    endpoint = connection.endpoints[name]
+    return endpoint.is_entrance and name == str(endpoint)
+
+
 async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -> Proof:
     members = {
         name: AnsweringMember(connection.client().at(connection.endpoints[name]), status.value)
         for name, status in observed.statuses
-        if isinstance(status, Known)
+        if isinstance(status, Known) and not is_shared(name, connection)
     }
-    if len(members) == 1:
+    if len(members) <= 1:
         return Proof(ProofOf.SAME_DATA, "", True)
     is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in observed.alarms)
     digests = await digests_of(members, Effort.COMPLETE, writes_are_refused=is_corrupt)

@@ -14,20 +14,20 @@ from etcdpilot.diagnosing.cluster_state import (
     statuses_of,
 )
 from etcdpilot.diagnosing.thresholds import (
-    FREE_BYTES,
-    FREE_SHARE,
     LARGEST_QUOTA,
     QUOTA_CRITICAL,
     QUOTA_ERROR,
     QUOTA_WARNING,
 )
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Digest, differences
+from etcdpilot.model.etcd.space import is_worth_defragmenting
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
+from etcdpilot.model.reports.room import room_remedy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 from etcdpilot.model.units import size
@@ -66,7 +66,8 @@ def different_revisions(evidence: ClusterEvidence) -> Iterator[Finding]:
     by_index: dict[int, dict[str, int]] = defaultdict(dict)
     if is_one_cluster(evidence):
         for name, status in statuses_of(evidence).items():
-            by_index[status.raft_applied_index][name] = status.revision
+            if status.raft_applied_index:  # not reported before 3.4
+                by_index[status.raft_applied_index][name] = status.revision
     for index, revisions in by_index.items():
         if len(set(revisions.values())) < 2:
             continue
@@ -189,32 +190,44 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     if share >= QUOTA_CRITICAL:
         severity = Severity.CRITICAL
     status = statuses_of(evidence)[name]
-    free = status.db_size - status.db_size_in_use
-    mostly_free = free >= FREE_SHARE * status.db_size
+    free = status.db_size - status.most_in_use
+    may_be_free = has_much_free_space(name, status, evidence) or not status.db_size_in_use
+    unused = f" {size(free)} of the file are unused." if status.db_size_in_use else ""
     yield Finding(
         "DATA-006",
         severity,
         name,
         f"The database file takes {share:.0%} of its quota: "
-        f"{size_and_quota(name, status, evidence)}. {size(free)} of the file are unused.",
+        f"{size_and_quota(name, status, evidence)}.{unused}",
         "When one member reaches its quota, the whole cluster refuses writes.",
         "Return the free space: " + Command("defrag")
-        if mostly_free
-        else "Delete keys that are not needed, let etcd compact its history (`auto-compaction-retention`), or raise "
-        "`quota-backend-bytes`.",
+        if may_be_free
+        else Remedy(
+            "To see whether keys or their history fill it, and what frees enough:",
+            Command("doctor --deep"),
+        )
+        if evidence.contents == NOT_ASKED
+        else room_remedy(
+            evidence.contents,
+            status.most_in_use,
+            quota_of(name, status, evidence) or 0,
+            is_frozen=False,
+        ),
+    )
+
+
+def has_much_free_space(name: str, status: MemberStatus, evidence: ClusterEvidence) -> bool:
+    return is_worth_defragmenting(
+        status.db_size, status.most_in_use, quota_of(name, status, evidence)
     )
 
 
 def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
     """One finding for all of them: `defrag` does them one after the other."""
-    free = {
-        name: (status.db_size - status.db_size_in_use, status.db_size)
-        for name, status in statuses_of(evidence).items()
-    }
     worth = {
-        name: (unused, whole)
-        for name, (unused, whole) in free.items()
-        if unused >= FREE_BYTES and unused >= FREE_SHARE * whole
+        name: (status.db_size - status.most_in_use, status.db_size)
+        for name, status in statuses_of(evidence).items()
+        if has_much_free_space(name, status, evidence)
     }
     if not worth:
         return

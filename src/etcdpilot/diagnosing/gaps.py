@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from etcdpilot.model.advice import Advice
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.peer_urls import unconfirmed_peer_urls
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
 
 
@@ -20,13 +22,33 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         yield f"alarms: {evidence.alarms.why}"
     yield from missing("speed of disks and network", answering, "metrics")
     yield from missing("options of etcd", answering, "arguments")
+    yield from missing("the HTTP gateway", answering, "gateway")
+    yield from missing("the v2 API", answering, "v2")
+    yield from unconfirmed_peer_urls(evidence)
+    if any(not each.db_size_in_use for each in statuses_of(evidence).values()):
+        yield "free space in the databases, and whether members lag: etcd before 3.4 does not report it"
     for host in evidence.hosts:
         if isinstance(host.observed, Unknown):
             yield f"the host of {host.name}: {host.observed.why}"
+    yield from evidence.unseen_certificates
     if not evidence.hosts:
         yield "the hosts: this cluster is reached only through its endpoints"
     if len(answering) > 1:
         yield from missing("whether all members hold the same data", answering, "hash")
+    if answering:
+        yield from deep_gaps(evidence)
+
+
+def deep_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
+    contents, write = evidence.contents, evidence.write
+    if contents == NOT_ASKED:
+        yield "a write, and the keys themselves: " + Command("doctor --deep")
+    elif isinstance(contents, Unknown):
+        yield f"the keys{'' if write else ', and a write'}: {contents.why}"
+    elif contents.value.leases is None:
+        yield "the leases: this user may not list them"
+    if write is not None and not write.checked:
+        yield "a write: " + write.why
 
 
 def missing(what: str, members: list[MemberEvidence], field: str) -> Iterator[Advice]:

@@ -6,13 +6,18 @@ from collections.abc import Callable, Iterator
 
 from etcdpilot.diagnosing import (
     access,
+    certificates,
+    client_paths,
+    clients,
     consumers,
+    contents,
     data,
     desired,
     hosts,
     identity,
     membership,
     options,
+    peer_urls,
     returned,
     speed,
     versions,
@@ -37,7 +42,11 @@ RULES: tuple[Rule, ...] = (
     *options.RULES,
     *hosts.RULES,
     *data.RULES,
+    *peer_urls.RULES,
     *membership.RULES,
+    *client_paths.RULES,
+    *contents.RULES,
+    *clients.RULES,
     *consumers.RULES,
     *speed.RULES,
     *versions.RULES,
@@ -59,7 +68,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     elif evidence.desired and not evidence.desired.exists:
         found = found_by(desired.BEFORE_THE_FIRST_START, evidence)
     else:
-        found = [*evidence.findings, *found_by(RULES, evidence)]
+        found = certificates.among(evidence.findings, found_by(RULES, evidence))
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
     return tuple(

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from etcdpilot.model.etcd import space
+
 MIB = 2**20
 GIB = 2**30
 
@@ -18,20 +20,27 @@ SLOW_ROUND_TRIP = 0.0512
 ENOUGH_SAMPLES = 200  # the slowest hundredth is meaningful only from so many on
 SLOWER_THAN_BEST = 4  # times that the leader's disk is slower than that of the best follower
 
+STALL = 1.0  # seconds: etcd's default election timeout
 MANY_ELECTIONS = 4
 ELECTIONS_PERIOD = timedelta(minutes=15)  # etcd's own alert: four elections within this time
 MANY_PENDING = 100  # proposals that wait; etcd refuses more from 5000 on
 
 # Shares of the quota that the database may fill. At the quota, etcd refuses writes.
-QUOTA_WARNING, QUOTA_ERROR, QUOTA_CRITICAL = 0.75, 0.85, 0.95
+QUOTA_WARNING, QUOTA_ERROR, QUOTA_CRITICAL = space.NEARLY_FULL, 0.85, 0.95
+QUOTA_NOTE = 0.5  # from here on, `doctor --deep` says what fills it
 LARGEST_QUOTA = 8 * GIB
 
 # The database grows so fast that it reaches its quota within this time.
 FULL_SOON, GROWTH_PERIOD = timedelta(days=4), timedelta(hours=6)
 
-FREE_SHARE, FREE_BYTES = 0.45, 100 * MIB  # inside a database; the same as of `defrag`
+FREE_SHARE, FREE_BYTES = space.FREE_SHARE, space.FREE_BYTES  # inside a database
 NEVER_COMPACTED = 100_000  # revisions
 LAGGING = 1000  # log entries behind the foremost member
+
+# On one member. A kube-apiserver has about one watcher for each resource, and reuses its leases.
+MANY_WATCHERS, VERY_MANY_WATCHERS = 10_000, 100_000
+WATCHERS_OF_A_CLIENT = 100  # on average; so many are normal, however few keys there are
+LEAKED_LEASES = 5000  # without a key
 
 CLOCK_ERROR = 2.0  # seconds; etcd complains from 1 s on, but hosts answer in whole seconds
 LEARNER_MINUTES = 10

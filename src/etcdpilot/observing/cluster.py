@@ -14,6 +14,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.observing.inquiry import inquire
 from etcdpilot.observing.members import ask, membership, patience_with
 
 Files = Mapping[str, tuple[FileSpec, ...]]
@@ -30,7 +31,8 @@ async def observe(
     etcd, found = await asyncio.gather(
         ask(connection, patience_with(recorded)), all_hosts(wanted, files, hosts)
     )
-    return Observation(found, etcd, membership(wanted.roster, etcd, recorded))
+    inquiry = await inquire(wanted.roster, connection, etcd, recorded, found)
+    return Observation(found, etcd, membership(wanted.roster, etcd, recorded, inquiry))
 
 
 async def all_hosts(
@@ -46,7 +48,12 @@ async def look(
 ) -> Known[HostObservation] | Unknown:
     member = wanted.machine(name)
     try:
-        return Known(await driver_of(wanted, name, hosts).observe(files))
+        host = await driver_of(wanted, name, hosts).observe(files)
+        if wanted.adopted is None:
+            return Known(host)
+        from etcdpilot.observing.original_certificates import with_original_certificates
+
+        return Known(await with_original_certificates(wanted, name, host, hosts))
     except HostFailed as error:
         return Unknown(" ".join(part for part in (error.what, error.why) if part), error.advice)
     except ValueError as error:  # one bad host must not keep the others from being operated

@@ -1,4 +1,4 @@
-"""Reads from files of a machine how other programs there use etcd: Kubernetes and Patroni."""
+"""Reads from files of a machine how other programs there use etcd: Kubernetes, Patroni, APISIX."""
 
 from __future__ import annotations
 
@@ -10,13 +10,16 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.model.reports.client_paths import ClientApi
 from etcdpilot.model.reports.evidence import Consumer, LivenessProbe
 
 API_SERVER = "/etc/kubernetes/manifests/kube-apiserver.yaml"
 ETCD_POD = "/etc/kubernetes/manifests/etcd.yaml"
 PATRONI = ("/etc/patroni.yml", "/etc/patroni/patroni.yml", "/etc/patroni/config.yml")
-FILES = (API_SERVER, ETCD_POD, *PATRONI)
+APISIX = "/usr/local/apisix/conf/config.yaml"
+FILES = (API_SERVER, ETCD_POD, *PATRONI, APISIX)
 SERVERS = re.compile(r"--etcd-servers=([^\s\"']+)")
+CERTIFICATE = re.compile(r"^[^#\n]*--etcd-certfile=(/[^\s\"']+)", re.MULTILINE)
 
 
 def files_here() -> Iterator[tuple[str, str]]:
@@ -40,14 +43,31 @@ def is_here(host: str) -> bool:
 
 def consumers_in(where: str, files: dict[str, str]) -> tuple[Consumer, ...]:
     """`where` is the machine that has these files."""
+    manifest = files.get(API_SERVER, "")
+    certificate = "".join(CERTIFICATE.findall(manifest)[-1:])
     found = [
-        Consumer("kube-apiserver", where, API_SERVER, tuple(servers[1].split(",")))
-        for servers in SERVERS.finditer(files.get(API_SERVER, ""))
+        Consumer("kube-apiserver", where, API_SERVER, tuple(servers[1].split(",")), certificate)
+        for servers in SERVERS.finditer(manifest)
     ]
     for path in PATRONI:
         if path in files and (hosts := patroni_hosts(files[path])):
-            found.append(Consumer("Patroni", where, path, hosts))
+            certificate, api = patroni_certificate(files[path]), patroni_api(files[path])
+            found.append(Consumer("Patroni", where, path, hosts, certificate, api))
+    if hosts := apisix_hosts(files.get(APISIX, "")):
+        found.append(Consumer("APISIX", where, APISIX, hosts, api=ClientApi.GATEWAY))
     return tuple(found)
+
+
+def apisix_hosts(text: str) -> tuple[str, ...]:
+    """Before APISIX 3, the section `etcd` is not below `deployment`."""
+    document = document_of(text)
+    parents = (*mappings(document, "deployment"), document)
+    hosts = next((each.get("host") for at in parents for each in mappings(at, "etcd")), None)
+    return tuple(each for each in elements(hosts) or [hosts] if isinstance(each, str))
+
+
+def patroni_api(text: str) -> ClientApi:
+    return ClientApi.GATEWAY if mappings(document_of(text), "etcd3") else ClientApi.V2
 
 
 def patroni_hosts(text: str) -> tuple[str, ...]:
@@ -57,6 +77,11 @@ def patroni_hosts(text: str) -> tuple[str, ...]:
     each = hosts.split(",") if isinstance(hosts, str) else elements(hosts)
     scheme = "https" if section.get("protocol") == "https" else "http"
     return tuple(f"{scheme}://{host.strip()}" for host in each if isinstance(host, str))
+
+
+def patroni_certificate(text: str) -> str:
+    path = next(iter(mappings(document_of(text), "etcd3", "etcd")), {}).get("cert")
+    return path if isinstance(path, str) and path.startswith("/") and path.isprintable() else ""
 
 
 def probes_in(where: str, files: dict[str, str]) -> tuple[LivenessProbe, ...]:

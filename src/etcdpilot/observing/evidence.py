@@ -15,19 +15,26 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection, listens_behind
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.http_session import HttpResponse, HttpSession
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberEntry, MemberStatus
 from etcdpilot.model.etcd.comparison import Digest, Effort
-from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.client_paths import HttpApis
+from etcdpilot.model.reports.evidence import (
+    NOT_ASKED,
+    ClusterEvidence,
+    MemberEvidence,
+    MemberMetrics,
+)
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.state.returned import OfFormerCluster
+from etcdpilot.observing.client_paths import addresses_of, http_apis
 from etcdpilot.observing.digests import AnsweringMember, digests_of
-from etcdpilot.observing.external import names_of, way_to
+from etcdpilot.observing.entrances import advertises, way_to
+from etcdpilot.observing.external import names_of
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.members import (
     ANSWER_SECONDS,
@@ -42,15 +49,21 @@ from etcdpilot.observing.members import (
     time_to_answer,
     unanswered,
 )
-from etcdpilot.observing.metrics import HttpAnswer, get, read_arguments, read_metrics
-from etcdpilot.observing.served_certificates import served_certificate_findings
-from etcdpilot.rendering.running import flag_options
+from etcdpilot.observing.metrics import ahead_by, read_arguments, read_metrics
+from etcdpilot.observing.pages import context_of, page, page_in, read_page
+from etcdpilot.observing.silent_members import (
+    entrances_among,
+    with_peer_ports,
+    with_sightings,
+    without_quorum,
+)
+from etcdpilot.rendering.running import command_line_options
 
 Value = TypeVar("Value")
-Certificates = tuple[Finding, ...]
 # How members are reached, by the URLs that messages show: some are behind a tunnel.
 Ways = dict[str, Endpoint]
 ACCEPT_SECONDS = 0.5
+CATCH_UP_SECONDS = 1.0
 # What a handshake without our certificate shows of a listener that may answer a patient client.
 HANGING = (
     HandshakeOutcome.ACCEPTED,
@@ -62,22 +75,19 @@ HANGING = (
 async def look_at_members(
     connection: ClusterConnection,
     roster: Roster | None = None,
-    certificates: Certificates | None = None,
     *,
     effort: Effort = Effort.BRIEF,
 ) -> ClusterEvidence:
     """Every endpoint of the connection, and every other member that the cluster lists.
 
-    Without a roster, members are called as they call themselves, and the certificates that they
-    show are judged: there are no files to be read. `certificates`: what an earlier look found about
-    them; members write a line into their logs each time. `effort`: for comparing their data.
+    Without a roster, members are called as they call themselves. `effort`: for comparing data.
     """
     await connection.listening()  # tells how far they are
     within = time_to_answer(connection, ANSWER_SECONDS)
-    found = await look_within(connection, roster, certificates, within, effort=effort)
+    found = await look_within(connection, roster, within, effort=effort)
     if isinstance(found.entries, Unknown) and any(map(hangs, found.members)):
         # The ports accept connections, but no member answers. This machine may be overloaded.
-        return await look_within(connection, roster, certificates, LONGEST_SECONDS, effort=effort)
+        return await look_within(connection, roster, LONGEST_SECONDS, effort=effort)
     return found
 
 
@@ -89,7 +99,6 @@ def hangs(member: MemberEvidence) -> bool:
 async def look_within(
     connection: ClusterConnection,
     roster: Roster | None,
-    certificates: Certificates | None,
     within: float,
     *,
     effort: Effort,
@@ -112,7 +121,11 @@ async def look_within(
         member_list(connection, within),
         asked(lambda: client.maintenance.alarms(timeout=within)),
     )
-    members = list(given)
+    entrances = await entrances_among(given, entries, connection, roster)
+    shared = {each.url for each in entrances if each.is_shared}
+    members = [each for each in given if each.url not in shared]
+    if isinstance(entries, Unknown) and roster is None:
+        members, entries = await without_quorum(members, entries, connection)
     if isinstance(entries, Known):
         members = assigned(members, entries.value, roster)
         secure = all(endpoint.secure for endpoint in connection.endpoints.values())
@@ -120,12 +133,14 @@ async def look_within(
             await asyncio.gather(
                 *(
                     other_member(member, ask, secure=secure)
-                    if member.status is NOT_ASKED and member.url
+                    if member.status is NOT_ASKED and member.url and member.url not in shared
                     else as_it_is(member)
                     for member in members
                 )
             )
         )
+    members = await with_sightings(members, entrances, connection, within)
+    ways = {url: way for url, way in ways.items() if url not in shared}
     members = await asyncio.gather(*(with_reason(member, ways, connection) for member in members))
     slow = slow_members(members)
     members = await asyncio.gather(
@@ -137,23 +152,30 @@ async def look_within(
         )
     )
     now = datetime.now(UTC)
-    own = connection.credentials
-    judged = members if roster is None and certificates is None else ()
-    hashes, served = await asyncio.gather(
+    members, hashes, addresses = await asyncio.gather(
+        with_peer_ports(members, ways, connection, roster, within),
         hashes_of(client, members, ways, effort, alarms),
-        served_certificate_findings(judged, own, now),
+        asyncio.gather(
+            *(addresses_of(x, own_way(x, ways), context, knock, within) for x in members)
+        ),
     )
     return ClusterEvidence(
         name=roster.cluster if roster else cluster_id_of(members),
         now=now,
         members=tuple(
-            replace(member, hash=hashed) for member, hashed in zip(members, hashes, strict=True)
+            replace(member, hash=hashed, addresses=tried)
+            for member, hashed, tried in zip(members, hashes, addresses, strict=True)
         ),
         entries=entries,
         alarms=alarms,
-        findings=served if certificates is None else certificates,
+        entrances=entrances,
         returned=tuple(answer.member(name) for name, answer in returned.items()),
     )
+
+
+def own_way(member: MemberEvidence, ways: Ways) -> Endpoint | None:
+    """None if no request can be addressed to this member."""
+    return None if member.is_indirect else ways.get(member.url)
 
 
 async def former_members(
@@ -196,14 +218,11 @@ async def with_reason(
 async def knock(endpoint: Endpoint) -> bool | None:
     """Whether its port accepts connections; None if nothing comes back. A busy machine may not have
     seen in time that the call before was refused."""
-    try:
-        async with asyncio.timeout(ACCEPT_SECONDS):
-            _, writer = await asyncio.open_connection(endpoint.host, endpoint.port)
-    except ConnectionRefusedError:
-        return False
-    except (TimeoutError, OSError):
-        return None
-    writer.close()
+    from etcdpilot.observing import ports
+
+    port = await ports.knock(endpoint, ACCEPT_SECONDS)
+    if not port.accepts:
+        return False if port.is_closed else None
     return not endpoint.behind or await listens_behind(endpoint, ACCEPT_SECONDS)
 
 
@@ -216,14 +235,20 @@ def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
     answering = [member for member in voters if member.answers]
     if len(answering) > len(voters) // 2:
         slow |= {member.name for member in answering if isinstance(member.read, Unknown)}
-    return frozenset(slow)
+    return frozenset(slow - {member.name for member in members if member.is_indirect})
 
 
 async def asked_again(
     member: MemberEvidence, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None
 ) -> MemberEvidence:
     found = await ask_member(member.name, endpoint, client, context, DECIDING_SECONDS)
-    return replace(found, entry=member.entry, accepts=member.accepts, handshake=member.handshake)
+    return replace(
+        found,
+        entry=member.entry,
+        accepts=member.accepts,
+        handshake=member.handshake,
+        peer_port=member.peer_port,
+    )
 
 
 def assigned(
@@ -257,7 +282,12 @@ def entry_of(
     for entry in entries:
         if member.url in entry.client_urls or (roster and roster.name_of(entry) == member.name):
             return entry
-    return None
+    if roster is not None or member.answers or not member.url:
+        return None
+    # Without a leader it may give no status, and the endpoint may be another of its addresses.
+    own = member.metrics.value.member_id if isinstance(member.metrics, Known) else ""
+    endpoint = Endpoint.parse(member.url)
+    return next((x for x in entries if as_hex(x.id) == own or advertises(x, endpoint)), None)
 
 
 async def other_member(
@@ -305,7 +335,9 @@ async def quota_in_metrics(connection: ClusterConnection, name: str) -> int:
     variables = await page(endpoint, "/debug/vars", context, LONGEST_SECONDS)
     words = read_page(variables, read_arguments)
     given = (
-        flag_options(words.value).get("quota-backend-bytes", "") if isinstance(words, Known) else ""
+        command_line_options(words.value).get("quota-backend-bytes", "")
+        if isinstance(words, Known)
+        else ""
     )
     return int(given) if given.isdecimal() else 0
 
@@ -325,30 +357,16 @@ async def others_reach(connection: ClusterConnection, name: str, member_id: str)
     return any(dict(each.connected).get(member_id, False) for each in shown)
 
 
-def context_of(connection: ClusterConnection) -> ssl.SSLContext | None:
-    if not any(endpoint.secure for endpoint in connection.endpoints.values()):
-        return None
-    own = connection.credentials
-    try:
-        return (
-            client_context(own.ca, own.certificate, own.key)
-            if own
-            else client_context(None, None, None)
-        )
-    except (OSError, ValueError):
-        return None
-
-
 async def ask_member(
     name: str, endpoint: Endpoint, client: CoreClient, context: ssl.SSLContext | None, within: float
 ) -> MemberEvidence:
     pinned = client.at(endpoint)
-    (status, denied), read, listed, metrics, variables = await asyncio.gather(
+    (status, denied), read, listed, metrics, (variables, apis) = await asyncio.gather(
         status_or_denial(pinned, within),
         reads(pinned, within),
         asked(lambda: pinned.cluster.list(linearizable=False, timeout=within)),
         page(endpoint, "/metrics", context, within),
-        page(endpoint, "/debug/vars", context, within),
+        variables_and_apis(endpoint, context, within),
     )
     return MemberEvidence(
         name,
@@ -356,11 +374,36 @@ async def ask_member(
         status=status,
         read=read,
         listed=Known(listed.value.members) if isinstance(listed, Known) else listed,
-        metrics=read_page(metrics, read_metrics),
+        metrics=await once_watchers_had_time(read_page(metrics, read_metrics), endpoint, context),
         arguments=read_page(variables, read_arguments),
         clock=read_clock(metrics),
         denied=denied,
+        gateway=apis.gateway,
+        v2=apis.v2,
     )
+
+
+async def variables_and_apis(
+    endpoint: Endpoint, context: ssl.SSLContext | None, within: float
+) -> tuple[Known[HttpResponse] | Unknown, HttpApis]:
+    """These are quick, so they share one connection. A silent member is waited for only once."""
+    with HttpSession(endpoint, context) as session:
+        began = time.monotonic()
+        variables = await page_in(session, "/debug/vars", within)
+        if isinstance(variables, Unknown) and time.monotonic() - began >= within:
+            return variables, HttpApis(variables, variables)
+        return variables, await http_apis(session, within)
+
+
+async def once_watchers_had_time(
+    metrics: Known[MemberMetrics] | Unknown, endpoint: Endpoint, context: ssl.SSLContext | None
+) -> Known[MemberMetrics] | Unknown:
+    """A watcher that starts at an old revision counts as slow until it has caught up."""
+    if not isinstance(metrics, Known) or not metrics.value.has_watch_backlog:
+        return metrics
+    await asyncio.sleep(CATCH_UP_SECONDS)
+    later = read_page(await page(endpoint, "/metrics", context, LONGEST_SECONDS), read_metrics)
+    return later if isinstance(later, Known) else metrics
 
 
 async def status_or_denial(
@@ -391,36 +434,13 @@ async def reads(client: CoreClient, within: float) -> Known[bool] | Unknown:
     return Known(True)
 
 
-async def page(
-    endpoint: Endpoint, path: str, context: ssl.SSLContext | None, within: float
-) -> Known[HttpAnswer] | Unknown:
-    if endpoint.secure and context is None:
-        return Unknown("the certificates cannot be used")
-    try:
-        async with asyncio.timeout(within):
-            found = await get(endpoint, path, context)
-    except TimeoutError:
-        return Unknown(f"{path} did not answer within {within:.1f} s")
-    except (OSError, ValueError) as error:
-        return Unknown(str(error) or f"{path} did not answer")
-    return Known(found) if found.status == 200 else Unknown(f"{path} answered {found.status}")
-
-
-def read_page(
-    found: Known[HttpAnswer] | Unknown, read: Callable[[str], Value]
-) -> Known[Value] | Unknown:
+def read_clock(found: Known[HttpResponse] | Unknown) -> Known[float] | Unknown:
     if isinstance(found, Unknown):
         return found
     try:
-        return Known(read(found.value.body))
-    except ValueError as error:
-        return Unknown(str(error))
-
-
-def read_clock(found: Known[HttpAnswer] | Unknown) -> Known[float] | Unknown:
-    if isinstance(found, Unknown):
-        return found
-    ahead = found.value.ahead
+        ahead = ahead_by(found.value.date, found.value.seen)
+    except ValueError:
+        ahead = None
     return Unknown("it does not tell the time") if ahead is None else Known(ahead)
 
 
@@ -435,11 +455,13 @@ async def hashes_of(
     sources = {
         member.name: AnsweringMember(client.at(ways[member.url]), member.status.value)
         for member in members
-        if isinstance(member.status, Known)
+        if isinstance(member.status, Known) and not member.is_indirect
     }
     if len(sources) < 2:
-        return [Unknown("there is nothing to compare it with")] * len(members)
+        alone = Unknown("there is nothing to compare it with")
+        return [member.hash if member.is_indirect else alone for member in members]
     raised = alarms.value if isinstance(alarms, Known) else ()
     is_corrupt = any(alarm.type is AlarmType.CORRUPT for alarm in raised)
     digests = await digests_of(sources, effort, writes_are_refused=is_corrupt)
-    return [digests.get(member.name, Unknown("it does not answer")) for member in members]
+    silent = Unknown("it does not answer")
+    return [digests.get(each.name, each.hash if each.is_indirect else silent) for each in members]

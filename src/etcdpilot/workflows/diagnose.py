@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
@@ -22,12 +22,18 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.returned import ReturnedMember
-from etcdpilot.observing.consumers import FILES, consumers_in, files_here, is_here, probes_in
+from etcdpilot.observing.certificates_here import THIS_MACHINE
+from etcdpilot.observing.client_paths import admission_of
+from etcdpilot.observing.consumers import consumers_in, files_here, is_here, probes_in
 from etcdpilot.observing.evidence import look_at_members
 from etcdpilot.observing.external import require_permission
-from etcdpilot.rendering.running import flag_options
+from etcdpilot.observing.external_certificates import look_at_external_certificates
+from etcdpilot.observing.members import first_inquiry, known_members, membership
+from etcdpilot.observing.served_certificates import ports_of
+from etcdpilot.rendering.running import command_line_options
 from etcdpilot.workflows.external import open_endpoints
 from etcdpilot.workflows.machines import left_machines
 from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts, look_at_old_hosts
@@ -38,15 +44,12 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Roster
-    from etcdpilot.model.spec.files import Files
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.observation import HostObservation, Observation
     from etcdpilot.model.state.recorded_state import RecordedState
+    from etcdpilot.observing.member_hosts import Hosts
     from etcdpilot.workflows.opening import ClusterContext
 
-    Hosts = tuple[tuple[str, Known[HostObservation] | Unknown], ...]
-
-THIS_MACHINE = "this machine"
 CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
@@ -59,25 +62,42 @@ async def diagnose_external_cluster(
     earlier: Diagnosis | None = None,
     *,
     effort: Effort | None = None,
+    deep: bool = False,
 ) -> Diagnosis:
     """Of a cluster that is known by its endpoints."""
     known = with_recent_certificates(earlier)
     async with open_endpoints(config) as connection:
-        certificates = known.findings if known else None
         effort = effort or effort_after(earlier)
-        evidence = await ask_members(connection, certificates=certificates, effort=effort)
+        evidence = await ask_members(connection, effort=effort)
         if any(is_denied(each.status) for each in evidence.members):
             await require_permission(connection)
+        if deep:
+            evidence = await look_deeper(evidence, connection)
+        admission = known.admission if known else await admission_of(evidence, connection)
+    if known is None:
+        ports, own = tuple(ports_of(evidence.members)), config.credentials
+        report = await look_at_external_certificates(name, ports, own, evidence.now)
+        known = replace(
+            evidence,
+            findings=report.findings,
+            unseen_certificates=report.gaps,
+            certificates_at=evidence.now,
+        )
+    entrances = {each.url for each in evidence.entrances}  # they may lead to another machine
     here = [
         each
         for each in evidence.members
         if each.url.startswith("http") and is_here(Endpoint.parse(each.url).host)
+        if each.url not in entrances
     ]
     files = dict(files_here())
     evidence = replace(
         evidence,
         name=name or evidence.name,
-        certificates_at=known.certificates_at if known else evidence.now,
+        findings=known.findings,
+        unseen_certificates=known.unseen_certificates,
+        certificates_at=known.certificates_at,
+        admission=admission,
         room=tuple(room_of(here)),
         consumers=consumers_in(THIS_MACHINE, files),
         probes=probes_in(THIS_MACHINE, files) if here else (),
@@ -88,16 +108,21 @@ async def diagnose_external_cluster(
 async def ask_members(
     connection: ClusterConnection,
     roster: Roster | None = None,
-    certificates: tuple[Finding, ...] | None = None,
     *,
     effort: Effort = Effort.BRIEF,
 ) -> ClusterEvidence:
     """Twice if their revisions differ: etcd does not read its revision and its log index at one
     moment."""
-    found = await look_at_members(connection, roster, certificates, effort=effort)
+    found = await look_at_members(connection, roster, effort=effort)
     if any(different_revisions(found)):
-        return await look_at_members(connection, roster, found.findings, effort=effort)
+        return await look_at_members(connection, roster, effort=effort)
     return found
+
+
+async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) -> ClusterEvidence:
+    from etcdpilot.workflows.deep_look import with_keys
+
+    return await with_keys(evidence, connection)
 
 
 def is_denied(status: Known[MemberStatus] | Unknown) -> bool:
@@ -112,7 +137,7 @@ def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
 
     for member in here:
         if isinstance(member.arguments, Known):
-            data = Path(flag_options(member.arguments.value).get("data-dir", "/nowhere"))
+            data = Path(command_line_options(member.arguments.value).get("data-dir", "/nowhere"))
             if data.is_dir():
                 yield member.name, free_bytes(data)
 
@@ -120,15 +145,37 @@ def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
 async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.NONE) -> Diagnosis:
     """What the members of a cluster file say, without a look at their hosts: quick, and without
     logins."""
-    evidence = await ask_members(context.connection, context.wanted.roster, (), effort=effort)
+    from etcdpilot.observing.recorded_state import remember_identity
+
+    evidence = await ask_members(context.connection, context.wanted.roster, effort=effort)
+    recorded = remember_identity(context.identity)
+    evidence = with_recorded_members(evidence, context.wanted.roster, recorded)
     return diagnosis_of(replace(evidence, managed=True))
 
 
+def with_recorded_members(
+    evidence: ClusterEvidence, roster: Roster, recorded: RecordedState
+) -> ClusterEvidence:
+    """Without a quorum, members that run may give no member list. The records tell who is in it."""
+    if isinstance(evidence.entries, Known) or not any(
+        standing(each, evidence).runs_in_vain for each in evidence.members
+    ):
+        return evidence
+    entries = known_members(roster, EtcdObservation(evidence.entries, ()), recorded)
+    members = (replace(each, entry=entries.get(each.name)) for each in evidence.members)
+    return replace(evidence, members=tuple(members))
+
+
 async def diagnose_cluster(
-    context: ClusterContext, earlier: Diagnosis | None = None, *, effort: Effort | None = None
+    context: ClusterContext,
+    earlier: Diagnosis | None = None,
+    *,
+    effort: Effort | None = None,
+    deep: bool = False,
 ) -> Diagnosis:
     """Of the cluster of a cluster file, including its hosts and the state directory."""
     from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.observing.member_hosts import look_at_hosts
     from etcdpilot.observing.recorded_state import remember
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
@@ -141,14 +188,17 @@ async def diagnose_cluster(
     asked = {name: (*each, *schedules.get(name, ())) for name, each in files.items()}
     left = left_machines(context.wanted, context.state)
     leaving = context.wanted.former if recorded.former_ids else ()
-    evidence, certificates, old_hosts, elsewhere, hosts = await asyncio.gather(
+    looking = asyncio.ensure_future(
+        look_at_hosts(context.wanted, asked, context.hosts, HOST_SECONDS)
+    )
+    evidence, (certificates, unseen), old_hosts, elsewhere, hosts = await asyncio.gather(
         ask_members(
             context.connection, context.wanted.roster, effort=effort or effort_after(earlier)
         ),
-        certificate_findings(context, known),
+        certificate_findings(context, known, looking),
         look_at_old_hosts(context, (*leaving, *left)),
         answering_on_left_hosts(context),
-        look_at_hosts(context, asked),
+        looking,
     )
     observed = observation_of(context.wanted.roster, evidence, hosts, recorded)
     inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
@@ -157,7 +207,7 @@ async def diagnose_cluster(
     every_host = dict(found) | {machine.name: host for machine, host in old_hosts.items()}
     texts = {name: {file.path: file.text for file in host.files} for name, host in found}
     evidence = replace(
-        evidence,
+        with_recorded_members(evidence, context.wanted.roster, recorded),
         managed=True,
         hosts=tuple(with_log(context.wanted, with_cause(name, host)) for name, host in hosts),
         consumers=tuple(x for name, each in texts.items() for x in consumers_in(name, each)),
@@ -166,44 +216,26 @@ async def diagnose_cluster(
         findings=(*certificates, *still_installed(old_hosts, context.wanted, recorded)),
         returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
         certificates_at=known.certificates_at if known else evidence.now,
+        unseen_certificates=unseen,
     )
-    return diagnosis_of(evidence)
+    return diagnosis_of(await look_deeper(evidence, context.connection) if deep else evidence)
 
 
 def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:
     return Diagnosis(evidence, quorum_of(evidence), diagnose(evidence), tuple(gaps(evidence)))
 
 
-async def look_at_hosts(context: ClusterContext, files: Files) -> Hosts:
-    """Hosts that do not answer in time are left out, so that the others need not wait."""
-    from etcdpilot.model.spec.files import FileSpec, Text
-    from etcdpilot.observing.cluster import look
-
-    of_consumers = FILES if context.wanted.abilities.has_separate_machines else ()
-    others = [FileSpec(path, 0o600, "root", Text("")) for path in of_consumers]
-
-    async def of(name: str) -> Known[HostObservation] | Unknown:
-        try:
-            async with asyncio.timeout(HOST_SECONDS):
-                return await look(context.wanted, name, (*files[name], *others), context.hosts)
-        except TimeoutError:
-            return Unknown(f"it did not answer within {HOST_SECONDS:.0f} s")
-
-    names = [member.name for member in context.wanted.members]
-    return tuple(zip(names, await asyncio.gather(*map(of, names)), strict=True))
-
-
 def observation_of(
     roster: Roster, evidence: ClusterEvidence, hosts: Hosts, recorded: RecordedState
 ) -> Observation:
     """As for a plan: a member counts as running if it answers a read."""
-    from etcdpilot.model.state.observation import EtcdObservation, Observation
-    from etcdpilot.observing.members import membership
+    from etcdpilot.model.state.observation import Observation
 
     statuses = tuple((each.name, agreed_status(each)) for each in evidence.members)
     alarms = evidence.alarms.value if isinstance(evidence.alarms, Known) else ()
     etcd = EtcdObservation(evidence.entries, statuses, alarms)
-    return Observation(hosts, etcd, membership(roster, etcd, recorded))
+    inquiry = first_inquiry(roster, etcd, recorded, hosts)
+    return Observation(hosts, etcd, membership(roster, etcd, recorded, inquiry))
 
 
 def agreed_status(member: MemberEvidence) -> Known[MemberStatus] | Unknown:
@@ -273,6 +305,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         needs_directory=has_own_directory(context.wanted),
         interrupted="" if is_changing else unfinished,
         is_changing=is_changing,
+        gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
     )
 
 
@@ -353,15 +386,16 @@ def with_recent_certificates(earlier: Diagnosis | None) -> ClusterEvidence | Non
 
 
 async def certificate_findings(
-    context: ClusterContext, known: ClusterEvidence | None
-) -> tuple[Finding, ...]:
-    """Those of `pki status`, as sentences."""
+    context: ClusterContext, known: ClusterEvidence | None, hosts: Awaitable[Hosts]
+) -> tuple[tuple[Finding, ...], tuple[str, ...]]:
+    """Those of `pki status`, and what it could not check. Hosts that did not answer are named
+    elsewhere."""
     if known is not None:
-        return tuple(each for each in known.findings if each.rule != RETURNED)
+        findings = tuple(each for each in known.findings if each.rule != RETURNED)
+        return findings, known.unseen_certificates
     from etcdpilot.workflows import certificates
 
-    return tuple(
-        replace(finding, where=row.place, what=f"{row.path} {finding.what}.")
-        for row in (await certificates.report(context)).rows
-        for finding in row.findings
-    )
+    report = await certificates.report(context, hosts)
+    silent = {name for name, host in await hosts if isinstance(host, Unknown)}
+    unseen = tuple(each for each in report.unseen if each[0] not in silent)
+    return report.findings, replace(report, unseen=unseen).gaps

@@ -5,8 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from etcdpilot.model.plans.plans import Plan
+from etcdpilot.applying.space import explain_size, fuller_than, with_quotas
+from etcdpilot.model.errors import LeftUnhealthy
+from etcdpilot.model.etcd.space import NEARLY_FULL
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
 from etcdpilot.model.steps.space_steps import DefragmentMember
+from etcdpilot.model.steps.steps import SaveSnapshot
+from etcdpilot.observing.members import ask
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs
@@ -18,13 +25,19 @@ from etcdpilot.workflows.rolling import require_members
 KEPT_REVISIONS = 1000  # of the history, when a full database is compacted
 
 
+async def look(context: ClusterContext, recorded: RecordedState) -> PlanningInput:
+    inputs = await looking.look(context, recorded)
+    etcd = await with_quotas(inputs.observed.etcd, context.wanted, context.connection)
+    return replace(inputs, observed=replace(inputs.observed, etcd=etcd))
+
+
 async def defragment(
     context: ClusterContext, worth: Worth, only: frozenset[str] = frozenset()
 ) -> Plan:
     """The plan that defragments the members, one at a time, the leader last. Members that this run
     has already defragmented are left out."""
     recorded = replace(remember_identity(context.identity), paused=paused_programs(context.state))
-    inputs = await looking.look(context, recorded)
+    inputs = await look(context, recorded)
     done = frozenset(step.member for step in context.done if isinstance(step, DefragmentMember))
     return defrag_plan(inputs, worth, only, done)
 
@@ -33,8 +46,31 @@ async def make_room(
     context: ClusterContext, keep: int = KEPT_REVISIONS, up_to: int = 0, *, prove: bool = True
 ) -> Plan:
     """The plan that repairs a cluster that is read-only because its database is full."""
-    inputs = await looking.look(context, remember_identity(context.identity))
-    return nospace_plan(inputs, keep, up_to, prove=prove)
+    observe = look if prove else looking.look  # otherwise only the alarm counts, not the quota
+    inputs = await observe(context, remember_identity(context.identity))
+    plan = nospace_plan(inputs, keep, up_to, prove=prove)
+    return plan if context.wanted.has_hosts else await with_v2_warning(plan, context)
+
+
+async def with_v2_warning(plan: Plan, context: ClusterContext) -> Plan:
+    """Without access to the hosts, the planner does not know the options of the members."""
+    from etcdpilot.workflows.backups import v2_left_out
+
+    if not any(isinstance(each.step, SaveSnapshot) for each in plan.steps):
+        return plan
+    others = (each for each in plan.warnings if each != V2_IS_NOT_SAVED)
+    return replace(plan, warnings=(*others, *await v2_left_out(context)))
+
+
+async def still_nearly_full(context: ClusterContext) -> LeftUnhealthy | None:
+    observed = await with_quotas(await ask(context.connection), context.wanted, context.connection)
+    fullest = fuller_than(NEARLY_FULL, observed)
+    if fullest is None:
+        return None
+    name, status = fullest
+    why, remedy = await explain_size(status, context.connection, is_frozen=False)
+    what = f"Writes work, but the database of {name} is still nearly full."
+    return LeftUnhealthy(what, why=why, remedy=remedy)
 
 
 def defragmentation(worth: Worth, only: frozenset[str]) -> Change:
@@ -46,4 +82,9 @@ def defragmentation(worth: Worth, only: frozenset[str]) -> Change:
 
 
 def nospace_recovery(keep: int) -> Change:
-    return Change("recover nospace", plan=partial(make_room, keep=keep), goal=Goal.KEEP_HEALTHY)
+    return Change(
+        "recover nospace",
+        plan=partial(make_room, keep=keep),
+        goal=Goal.KEEP_HEALTHY,
+        shortfall=still_nearly_full,
+    )

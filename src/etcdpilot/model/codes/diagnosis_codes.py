@@ -7,7 +7,9 @@ TOOL: the cluster file. CONS: programs that use the cluster. AUTH: access.
 from __future__ import annotations
 
 from etcdpilot.model.advice import Command, mention
+from etcdpilot.model.codes.consumer_codes import CONSUMER_CODES
 from etcdpilot.model.codes.explanation import Explanation
+from etcdpilot.model.etcd.releases import FLAWS, KNOWN_BAD
 
 DIAGNOSES: dict[str, Explanation] = {
     "CLU-001": Explanation(
@@ -36,8 +38,9 @@ DIAGNOSES: dict[str, Explanation] = {
         + ".",
     ),
     "CLU-004": Explanation(
-        "A member is down",
-        "A member of the cluster does not answer, and no other member has a connection to it.",
+        "A member is down or unreachable",
+        "A member does not answer, and takes no part in the cluster. It is called down only if its host or its "
+        "ports show that it does not run.",
         "The cluster survives fewer failures. With three members, one more failure stops all writes.",
         "Start it with "
         + Command("apply")
@@ -180,9 +183,9 @@ DIAGNOSES: dict[str, Explanation] = {
         + ". If the host hangs at boot because it waits for etcd, this command also lets the boot continue.",
     ),
     "CLU-026": Explanation(
-        "A member does not answer reads",
-        "The member runs, but does not keep up with the majority. Often its disk hangs. Its health checks and its metrics "
-        "may still look good.",
+        "A member has no leader, or does not answer reads",
+        "The member runs, but is cut off from the majority, or does not keep up with it. Often its disk hangs. Its "
+        "health checks and its metrics may still look good.",
         "Clients that use it get errors, and the cluster survives fewer failures.",
         "Look at its host: `dmesg` shows errors of the disk. Then check its connection to the other members.",
     ),
@@ -194,6 +197,27 @@ DIAGNOSES: dict[str, Explanation] = {
         Command("apply")
         + " stops them and renames their data. Those that the cluster file names join as new members. Writes that "
         "the old cluster has accepted meanwhile are only in the renamed data.",
+    ),
+    "CLU-028": Explanation(
+        "The member list has an outdated peer URL",
+        "The member listens at another peer URL than the member list says. etcd reads `initial-advertise-peer-urls` "
+        "only at the first start.",
+        "Other members cannot connect to it, and no new member can join.",
+        "Correct the list: "
+        + Command("member update NAME HOST")
+        + ". If the list is right, correct the member's `listen-peer-urls`.",
+    ),
+    "CLU-029": Explanation(
+        "An advertised client URL does not work",
+        "The member answers etcdpilot, but not at a client URL that it has in the member list.",
+        "Clients that take their endpoints from the member list fail, such as Patroni and `etcdctl --cluster`.",
+        "If it is a warning, correct `advertise-client-urls`. If it is a note, the URL may work from other machines.",
+    ),
+    "CLU-030": Explanation(
+        "An endpoint is a load balancer, a proxy or a forwarded port",
+        "No member advertises this endpoint. Several members answer there, or one whose own URL cannot be reached.",
+        "The cluster is not affected. Checks and changes that need a connection to each member may not be possible.",
+        "Nothing. For those, run the command where the client URLs of the members can be reached.",
     ),
     "DATA-001": Explanation(
         "A member has lost its data",
@@ -251,7 +275,8 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "DATA-007": Explanation(
         "Much of the database is free space",
-        "At least 100 MiB and 45 % of the file are free. etcd reuses this space, but does not return it.",
+        "45 % of the file are free, and at least 100 MiB or 5 % of the quota. In a file that is nearly full, 10 % of the quota "
+        "are enough. etcd reuses this space, but does not return it.",
         "It counts towards the quota, and makes backups and restarts slower.",
         Command("defrag") + " returns it, one member at a time.",
     ),
@@ -279,6 +304,33 @@ DIAGNOSES: dict[str, Explanation] = {
         "The disk of the data directory has less room than etcd needs for its log and for a second copy of the database.",
         "etcd stops when its disk is full. Without room for a copy, a database cannot be defragmented.",
         "Delete what does not belong to etcd from this disk, or enlarge it.",
+    ),
+    "DATA-013": Explanation(
+        "What fills the database",
+        "Keys and their history take more than half of the quota. The finding names the largest prefixes. Its sizes are "
+        "estimates, and it cannot tell the prefixes of deleted keys.",
+        "At the quota the whole cluster refuses writes.",
+        "If old revisions fill it: "
+        + Command("recover nospace --keep-revisions 0")
+        + ". Otherwise delete keys first, or raise the quota. For exact sizes, also of deleted keys: "
+        + Command("backup show latest --sizes")
+        + ".",
+    ),
+    "DATA-014": Explanation(
+        "A Kubernetes object cannot be decoded",
+        "A value of kube-apiserver is not valid protobuf, JSON or CBOR, or has the wrong kind. Encrypted values are not "
+        "checked.",
+        "kubectl cannot read, change or delete the object. Lists of its resource fail, and so do its controllers.",
+        "Write an older value back, from etcd's history or from a backup, or delete the key and create the object again. "
+        "The finding has the commands.",
+    ),
+    "DATA-015": Explanation(
+        "A test write failed",
+        "Members answer reads and no alarm is raised, but a key could not be written and deleted in time.",
+        "The writes of clients probably fail too.",
+        "Look for slow disks and for a client that writes too much, and read the log of the leader. To repeat the test: "
+        + Command("health")
+        + ".",
     ),
     "DISK-002": Explanation(
         "A disk is slow",
@@ -409,27 +461,16 @@ DIAGNOSES: dict[str, Explanation] = {
         + Command("check hosts")
         + " checks its hosts before that.",
     ),
-    "CONS-001": Explanation(
-        "A program has outdated endpoints",
-        "The API server of Kubernetes, or Patroni, was given endpoints that are not those of the present members.",
-        "If all members in its list fail, the program stops, although the cluster works.",
-        "Correct its endpoints. "
-        + Command("env --for kube-apiserver")
-        + " and `--for patroni` print them.",
-    ),
-    "CONS-002": Explanation(
-        "A liveness probe restarts etcd when the database is full",
-        "The kubelet asks `/health`, which fails while the alarm NOSPACE is raised.",
-        "etcd is restarted again and again, which makes it harder to free space.",
-        "Set the path of the probe to `/health?exclude=NOSPACE&serializable=true`.",
-    ),
+    **CONSUMER_CODES,
     "VER-001": Explanation(
-        "The release has known errors",
-        "etcd's changelogs and security advisories name errors in this release.",
-        "The message names the most serious error.",
+        "The release has known bugs",
+        "etcd's changelogs and security advisories name bugs in this release.",
+        "The message names the most serious one. In JSON, `details` has all bugs of this release. The list below has "
+        "those of all releases.",
         "Upgrade to the newest patch of the same minor release: "
         + Command("upgrade VERSION")
         + ".",
+        tuple(map(str, sorted((*KNOWN_BAD, *FLAWS), key=lambda flaw: flaw.line))),
     ),
     "VER-002": Explanation(
         "An upgrade was not finished",
@@ -439,15 +480,26 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "VER-004": Explanation(
         "The v2 API is on",
-        "The member runs with `--enable-v2`, or with etcd before 3.4, where that is the default.",
-        "etcd 3.6 does not have this API, and does not start on data that was written through it.",
+        "The member answers at /v2/keys. It runs with `enable-v2`, or with etcd before 3.4, where that is the default.",
+        "No backup contains its keys. etcd 3.6 does not have this API, and does not start on data that was written through it.",
         "Move the programs that use it to the v3 API before the upgrade to 3.6.",
     ),
     "VER-005": Explanation(
         "The release is no longer maintained",
         "etcd's maintainers do not fix errors in this minor release any more.",
         "Security holes remain open.",
-        "Upgrade to the next minor release: " + Command("upgrade VERSION") + ".",
+        "Upgrade through every minor release up to a maintained one: "
+        + Command("upgrade VERSION")
+        + ".",
+    ),
+    "VER-006": Explanation(
+        "etcdpilot does not know the release",
+        "The release is newer than etcdpilot's table of releases.",
+        "Its bugs are not reported. In a new minor release, options, defaults and metrics may have changed too, so "
+        "other findings may be missing.",
+        "Read etcd's changelog, and look for a newer etcdpilot. "
+        + Command("health")
+        + " checks reads, writes and the data with any release.",
     ),
     "AUTH-001": Explanation(
         "The client port is open to everyone",
@@ -457,7 +509,8 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "AUTH-002": Explanation(
         "Clients need no certificate",
-        "The member uses https, but was started without `client-cert-auth` and without `trusted-ca-file`.",
+        "The member uses https, but accepts clients without a certificate: it has neither `client-cert-auth` nor "
+        "`trusted-ca-file`.",
         "The traffic is encrypted, but anyone who reaches the port can read and change all keys, unless etcd's access "
         "control is enabled.",
         "Set `client-cert-auth: true` and `trusted-ca-file`, and restart the members one at a time.",

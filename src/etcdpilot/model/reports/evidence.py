@@ -1,30 +1,43 @@
 """What `doctor` judges: the answers of members, their metrics, their listeners and their hosts.
 
-Nothing in it is a key, a value of a key, or a secret.
+Nothing in it is a value of a key, or a secret. Only `contents` has names of keys.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
+from etcdpilot.model.state.standing import Port, Signs
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+    from collections.abc import Sequence
     from datetime import datetime
 
     from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
     from etcdpilot.model.etcd.comparison import Digest
+    from etcdpilot.model.etcd.v2_api import V2Store
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.client_paths import GatewayAnswer
+    from etcdpilot.model.reports.contents import Contents
     from etcdpilot.model.reports.handshakes import Handshake
+    from etcdpilot.model.reports.health import Proof
     from etcdpilot.model.reports.status import Backups
     from etcdpilot.model.state.auth_differences import AuthDifferences
+    from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.model.state.returned import ReturnedMember
 
 NOT_ASKED = Unknown("it was not asked")
+BACKLOG = 100  # events or watchers; etcd buffers 128 answers for a client that does not read
+NO_OTHER_ADDRESSES = Addresses()
+UNKNOWN_ADMISSION = ClientAdmission()
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +95,42 @@ class MemberMetrics:
     processor: float = 0.0  # seconds of processor time
     requests: tuple[tuple[str, int], ...] = ()  # by method of gRPC
     compacted_revision: int | None = None
+    keys: int | None = None  # also deleted ones, until they are compacted
+    watchers: int | None = None
+    watch_streams: int | None = None
+    slow_watchers: int = 0  # they have not got all events yet
+    pending_events: int = 0
+    new_leases: int = 0  # granted, less those that were revoked or have expired
+    member_id: str = ""  # hex; of the member that they come from
+    version: str = ""
+    has_leader: bool | None = None
+    raft_index: int | None = None
+
+    @property
+    def has_watch_backlog(self) -> bool:
+        return self.slow_watchers > 0 and max(self.slow_watchers, self.pending_events) >= BACKLOG
+
+
+def with_reports(
+    signs: Signs, member_id: int, pages: Sequence[MemberMetrics], others: Sequence[Signs]
+) -> Signs:
+    """With what its own metrics and those of the other members say of a member that gives no
+    status. A member lists no peer that it has never reached."""
+    own_id = as_hex(member_id)
+    reports = [
+        dict(each.connected).get(own_id, False)
+        for each in pages
+        if each.member_id != own_id and (each.connected or each.has_leader is False)
+    ]
+    reports += [
+        True for x in others if x.answer and x.proves_quorum and x.answer.leader == member_id
+    ]
+    signs = replace(signs, is_connected=any(reports) if reports else None)
+    own = next((each for each in pages if each.member_id == own_id), None)
+    if own is None:
+        return signs
+    version = own.version or signs.version
+    return replace(signs, has_leader=own.has_leader, version=version, raft_index=own.raft_index)
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +154,12 @@ class MemberEvidence:
     clock: Known[float] | Unknown = NOT_ASKED  # seconds that it is ahead of this machine
     denied: Unknown | None = None  # why it tells this user nothing, although it works
     handshake: Handshake | None = None  # of a member that accepts connections and does not answer
+    gateway: Known[GatewayAnswer] | Unknown = NOT_ASKED
+    v2: Known[V2Store] | Unknown = NOT_ASKED
+    addresses: Addresses = NO_OTHER_ADDRESSES
+    peer_port: Port = Port.NOT_ASKED  # asked only if it gives no status
+    is_indirect: bool = False  # its answers came through a load balancer or a proxy
+    signs: Signs | None = None  # if `status` has collected them, in place of all other questions
 
     @property
     def answers(self) -> bool:
@@ -123,6 +178,8 @@ class Consumer:
     where: str  # the machine: a member's name, or `this machine`
     file: str
     endpoints: tuple[str, ...]
+    certificate: str = ""  # the path of its client certificate
+    api: ClientApi = ClientApi.GRPC
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +219,7 @@ class DesiredState:
     needs_directory: bool = False  # new releases of etcd come from a directory that the user names
     restoring: str = ""  # the command that has stopped the old cluster, and is not finished
     auth: AuthDifferences | None = None
+    gateway_users: tuple[str, ...] = ()  # consumers that need the HTTP gateway
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,7 +239,19 @@ class ClusterEvidence:
     probes: tuple[LivenessProbe, ...] = ()
     findings: tuple[Finding, ...] = ()  # of those who judge something else: certificates, plans
     certificates_at: datetime | None = None  # when certificates were last looked at
+    unseen_certificates: tuple[str, ...] = ()  # which ones, and why
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
+    entrances: tuple[Entrance, ...] = ()
+    admission: ClientAdmission = UNKNOWN_ADMISSION
+    contents: Known[Contents] | Unknown = NOT_ASKED  # only `doctor --deep` reads all keys
+    write: Proof | None = None  # and tests a write
+
+    @property
+    def auth_enabled(self) -> bool | None:
+        """As the members answered; None if they did not show it."""
+        gateways = (each.gateway.value for each in self.members if isinstance(each.gateway, Known))
+        shown = (each.auth_enabled for each in gateways if each.auth_enabled is not None)
+        return next(shown, self.admission.auth_enabled)
 
     def host(self, member: str) -> HostEvidence | None:
         return next((each for each in self.hosts if each.name == member), None)

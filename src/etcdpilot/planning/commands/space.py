@@ -12,12 +12,19 @@ from dataclasses import dataclass
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
+from etcdpilot.model.etcd.space import (
+    FREE_SHARE,
+    is_nearly_full,
+    is_worth_defragmenting,
+    least_free_bytes,
+)
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.state.membership import LAGGING, MemberState
+from etcdpilot.model.state.membership import LAGGING, Quorum
 from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.state.standing import Standing, described
 from etcdpilot.model.steps.space_steps import (
     CompactHistory,
     DefragmentMember,
@@ -31,6 +38,7 @@ from etcdpilot.planning.converge.members import hand_over, leader_last
 
 MIB = 2**20
 ALARM = "of the alarm NOSPACE"  # follows `because`
+NEARLY_FULL = "the database is nearly full"
 # etcd writes the new database next to the old one, and then replaces it.
 ROOM_FACTOR = 1.1
 ROOM_LEFT = 64 * MIB  # the log preallocates its files
@@ -40,11 +48,12 @@ ROOM_LEFT = 64 * MIB  # the log preallocates its files
 class Worth:
     """How much free space in a database justifies defragmentation; both values must be reached.
 
-    `share`: of the database's size, from 0 to 1. `bytes`: the free space.
+    `share`: of the database's size, from 0 to 1. `bytes`: the free space. Without both, it is
+    worth it whenever `doctor` suggests it.
     """
 
-    share: float = 0.45
-    bytes: int = 100 * MIB
+    share: float | None = None
+    bytes: int | None = None
 
 
 def defrag_plan(
@@ -61,16 +70,23 @@ def defrag_plan(
         for name, status in statuses.items()
         if name in asked and is_worth_it(status, worth)
     }
-    return judged(inputs, defrag_steps(inputs, reasons), list(reasons))
+    # Nothing is known of the databases of the others, so "nothing to do" could be wrong.
+    unseen = inputs.observed.membership.out_of_reach.keys() - done
+    unseen &= only or unseen
+    return judged(inputs, defrag_steps(inputs, reasons), [*reasons, *sorted(unseen)])
 
 
 def nospace_plan(inputs: PlanningInput, keep: int, up_to: int = 0, *, prove: bool = True) -> Plan:
-    """Without the alarm, only check the cluster, if `prove`. `up_to`: the last revision that a
-    saved plan compacts."""
+    """Without the alarm, nothing is done unless `prove`: then a database that is nearly full gets
+    room too, and any other is only checked. `up_to`: the last revision that a saved plan
+    compacts."""
     alarms = [each for each in inputs.observed.etcd.alarms if each.type is AlarmType.NOSPACE]
     if not alarms and not prove:
         return plan_of(inputs, without=NO_HOST_CHANGES)
-    if not alarms:
+    statuses = statuses_of(inputs.observed).values()
+    if not alarms and not any(
+        is_nearly_full(each.db_size, each.db_size_quota) for each in statuses
+    ):
         return judged(inputs, [ProveWrite()], [])
     names = {entry.id: name for name, entry in inputs.entries.items()}
     raised = tuple(sorted({names.get(each.member_id, as_hex(each.member_id)) for each in alarms}))
@@ -88,14 +104,16 @@ def nospace_steps(
     revision = safe_revision(statuses, keep)
     if up_to:
         revision = min(revision, up_to)
-    yield SaveSnapshot("the next step deletes old revisions" if revision > 1 else ALARM)
+    reason = ALARM if raised else NEARLY_FULL
+    yield SaveSnapshot("the next step deletes old revisions" if revision > 1 else reason)
     if revision > 1:
         yield CompactHistory(
             revision,
-            f"{ALARM}; the last {keep} revisions are kept for clients that still read them",
+            f"{reason}; the last {keep} revisions are kept for clients that still read them",
         )
-    yield from defrag_steps(inputs, dict.fromkeys(statuses, ALARM))
-    yield DisarmNoSpace(raised)
+    yield from defrag_steps(inputs, dict.fromkeys(statuses, reason))
+    if raised:
+        yield DisarmNoSpace(raised)
     yield ProveWrite()
 
 
@@ -109,7 +127,8 @@ def safe_revision(statuses: dict[str, MemberStatus], keep: int) -> int:
 
 
 def defrag_steps(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator[Step]:
-    for name in leader_last(reasons, inputs):
+    members = inputs.observed.membership.names  # without a load balancer
+    for name in leader_last(members & reasons.keys(), inputs):
         yield from hand_over(name, inputs)
         yield DefragmentMember(name, reasons[name])
 
@@ -122,10 +141,15 @@ def statuses_of(observed: Observation) -> dict[str, MemberStatus]:
 
 def is_worth_it(status: MemberStatus, worth: Worth) -> bool:
     free = free_bytes(status)
-    return free >= worth.bytes and free >= worth.share * status.db_size
+    if worth == Worth():
+        return is_worth_defragmenting(status.db_size, status.db_size - free, status.db_size_quota)
+    least = least_free_bytes(status.db_size_quota) if worth.bytes is None else worth.bytes
+    share = FREE_SHARE if worth.share is None else worth.share
+    return free >= least and free >= share * status.db_size
 
 
 def free_bytes(status: MemberStatus) -> int:
+    """At most. Before 3.4, the whole file may be free."""
     return max(0, status.db_size - status.db_size_in_use)
 
 
@@ -133,6 +157,8 @@ def because(status: MemberStatus) -> str:
     free, size = free_bytes(status), max(1, status.db_size)
     if size < MIB:
         return "it was requested"
+    if not status.db_size_in_use:
+        return f"its database has {size / MIB:.1f} MiB, and this release does not report how much is free"
     return f"{free / MIB:.1f} of {size / MIB:.1f} MiB in its database are free ({100 * free // size} %)"
 
 
@@ -163,16 +189,15 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
     """Refused if the cluster could not continue without one member."""
     wait = Remedy("To see which member differs, and what to do:", Command("doctor --compare-data"))
     yield from no_quorum(observed)
-    down = [name for name, state in observed.membership.states if state is MemberState.DOWN]
+    members = observed.membership
+    down = {name: each for name, each in members.unusable.items() if each.has_failed}
+    if members.out_of_reach:
+        yield proof.out_of_reach("defragment", members)
     if down:
         yield Refusal(
-            "Members are not defragmented while another member is down.",
-            f"{', '.join(down)} {'does' if len(down) == 1 else 'do'} not answer.",
-            Remedy(
-                proof.START_FIRST,
-                "If its machine is gone for good, remove the member:",
-                *(Command("member remove {}", plain_name(name)) for name in down),
-            ),
+            f"Members are not defragmented while another member {next(iter(down.values())).clause}.",
+            f"{described(down)}.",
+            repairing(down, members.quorum),
             "I4",
         )
     entries = observed.etcd.members.value if isinstance(observed.etcd.members, Known) else ()
@@ -200,6 +225,20 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
     yield from lagging(observed)
 
 
+def repairing(failed: dict[str, Standing], quorum: Quorum) -> Remedy:
+    """Without a quorum, etcd removes no member."""
+    gone = [name for name, each in failed.items() if not each.runs_in_vain]
+    if not gone:
+        return Remedy("To find the cause:", Command("doctor"))
+    if not quorum.holds:
+        return proof.START_FIRST
+    return Remedy(
+        proof.START_FIRST,
+        "If its machine is gone for good, remove the member:",
+        *(Command("member remove {}", plain_name(name)) for name in gone),
+    )
+
+
 def lagging(observed: Observation) -> Iterator[Refusal]:
     applied = {name: status.raft_applied_index for name, status in statuses_of(observed).items()}
     slow = [name for name, index in applied.items() if max(applied.values()) - index > LAGGING]
@@ -217,7 +256,7 @@ def no_room(observed: Observation, names: list[str]) -> Iterator[Refusal]:
         status, host = observed.etcd.status(name), observed.host(name)
         if not isinstance(status, Known) or not isinstance(host, Known):
             continue
-        needed = int(status.value.db_size_in_use * ROOM_FACTOR) + ROOM_LEFT
+        needed = int(status.value.most_in_use * ROOM_FACTOR) + ROOM_LEFT
         if host.value.machine.free_bytes < needed:
             yield Refusal(
                 f"The disk of {name} has no room for a second copy of the database.",
