@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
-from pathlib import PurePosixPath
 
 from etcdpilot.libs.pem import mentions_key
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
@@ -216,7 +215,7 @@ def needs_requests(unusable: list[GivenPair], pairs: tuple[GivenPair, ...]) -> R
         Command("pki import FILES…"),
         Command("apply", resumes=True),
     )
-    _, *others = dict.fromkeys(PurePosixPath(pair.path).stem for pair in unusable)
+    _, *others = dict.fromkeys(pair.path for pair in unusable)
     more = f"Also missing or unusable: {', '.join(others)}." if others else ""
     members = tuple(dict.fromkeys(pair.owner for pair in unusable))
     return replace(refusal(unusable[0], remedy, more), members=members)
