@@ -111,3 +111,11 @@ def test_the_next_cluster_resumes_the_failover_that_a_destroyed_one_has_paused(b
     assert user.world.is_paused
     user.type("apply")
     assert not user.world.is_paused
+
+
+def test_the_only_member_is_replaced_after_its_successor_has_lost_its_data(begin):
+    user = begin(members=1)
+    user.type(f"member replace etcd-0 --host {HOSTS[1]}", killed_at="start etcd-0")
+    fault(user, "wipe", 0)
+    user.type("down")
+    assert user.type("apply").code == 0

@@ -95,6 +95,8 @@ def lock_on_hosts(
         if identity is not None and identity.formed
         else frozenset[str]()
     )
+    if not voters and doing == "recover quorum":  # without records, the cluster file must do
+        voters = context.wanted.names
     controller = context.state.read(CONTROLLER).line(context.identity.cluster_id)
     return locked_hosts(
         context.hosts,

@@ -103,6 +103,9 @@ class EtcdApi(AuthApi):
         self.commit(self.store.next(leases=self.store.leases | {lease: request.ttl}))
         return self.lease_keep_alive(pb.LeaseKeepAliveRequest(id=lease))
 
+    def lease_leases(self, request):
+        return {"leases": [pb.LeaseStatus(id=lease) for lease in self.store.leases]}
+
     def lease_keep_alive(self, request):
         seconds = self.store.leases.get(request.id, 0)
         self.world.lease_ends[request.id] = self.world.seconds + seconds

@@ -59,7 +59,8 @@ def release_of(name: str, inputs: PlanningInput) -> Version | None:
         if isinstance(status, Known) and entry is not None and status.value.member_id == entry.id:
             text = status.value.version
             return Version.parse(text) if PATTERN.fullmatch(text) else None
-    run = last_run_of(inputs, name) if name in inputs.wanted.names else None
+    is_ours = name in inputs.wanted.names or name in inputs.observed.reachable
+    run = last_run_of(inputs, name) if is_ours else None
     return run.release if run else None
 
 
