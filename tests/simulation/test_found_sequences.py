@@ -119,3 +119,9 @@ def test_the_only_member_is_replaced_after_its_successor_has_lost_its_data(begin
     fault(user, "wipe", 0)
     user.type("down")
     assert user.type("apply").code == 0
+
+
+def test_a_check_of_writes_that_fails_at_a_stopped_member_says_how_to_start_it(begin):
+    user = begin()
+    fault(user, "stop", 0)
+    assert ("up",) in followable(user, user.type("recover nospace"))

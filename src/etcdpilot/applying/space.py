@@ -229,10 +229,12 @@ async def prove_write(step: ProveWrite, context: StepContext) -> None:
     )
     if failed := [proof for proof in found.proofs if not proof.holds]:
         await require_no_new_alarm(context)
+        is_complete = (await context.membership()).quorum.is_complete
         raise ClusterFailed(
             "The cluster is not healthy yet.",
             remedy=Remedy(
                 *(f"{proof.title}: " + proof.why for proof in failed),
                 "Solve this, then run this again.",
+                "" if is_complete else Remedy("To start members that are down:", Command("up")),
             ),
         )
