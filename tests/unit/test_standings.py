@@ -116,3 +116,15 @@ def test_a_late_refusal_of_our_certificate_is_not_taken_for_a_lost_quorum(outcom
     )
     evidence = replace(cluster_evidence(), members=(asked,), entries=late)
     assert diagnose(evidence)[0].rule == rule
+
+
+@pytest.mark.parametrize(
+    ("signs", "commands"), [(replace(WAITING, is_connected=True), 0), (CLOSED, 1)]
+)
+def test_a_member_that_its_peers_are_connected_to_is_not_to_be_replaced(signs, commands):
+    evidence = replace(cluster_evidence(), managed=False, hosts=(), desired=None)
+    first, *others = evidence.members
+    silent = replace(first, status=Unknown("no answer"), read=Unknown("no answer"), signs=signs)
+    findings = diagnose(replace(evidence, members=(silent, *others)))
+    [down] = (each for each in findings if each.rule == "CLU-004")
+    assert str(down.remedy).count("etcdpilot member replace") == commands

@@ -62,15 +62,12 @@ def doctor(
             f"--watch and {'--deep' if deep else '--compare-data'} cannot be combined.",
             why="All keys would be read from every member again and again.",
         )
-    if deep:
-        from etcdpilot.console.deep_diagnosis import deep_diagnosis
-
-        found = asyncio.run(deep_diagnosis(call.choose_cluster(), call.external))
-    else:
-        look = find_diagnosis(call.file, call.state, call.external, compare_data=compare_data)
-        if watch:
-            asyncio.run(texts.watch(look, as_json=call.wants_json))
-        found = asyncio.run(once(look))
+    look = find_diagnosis(
+        call.file, call.state, call.external, compare_data=compare_data, deep=deep
+    )
+    if watch:
+        asyncio.run(texts.watch(look, as_json=call.wants_json))
+    found = asyncio.run(once(look))
     if report is not None:
         from etcdpilot.console.diagnosis_report import write_report
 

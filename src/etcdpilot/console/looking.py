@@ -70,12 +70,17 @@ async def once(look: Look) -> Diagnosis:
 
 
 def find_diagnosis(
-    file: str | None, state: str | None, external: ExternalCluster, *, compare_data: bool = False
+    file: str | None,
+    state: str | None,
+    external: ExternalCluster,
+    *,
+    compare_data: bool = False,
+    deep: bool = False,
 ) -> Look:
     """The function that examines the cluster. The password is asked for once, even with --watch."""
     from etcdpilot.model.etcd.comparison import Effort
 
-    effort = Effort.COMPLETE if compare_data else None
+    effort = Effort.COMPLETE if compare_data or deep else None
     chosen = choose_cluster(file, state, external)
     if isinstance(chosen, ExternalCluster):
         config, name = chosen.config(), chosen.name
@@ -83,7 +88,7 @@ def find_diagnosis(
         async def from_outside(earlier: Diagnosis | None) -> Diagnosis:
             from etcdpilot.workflows.diagnose import diagnose_external_cluster
 
-            return await diagnose_external_cluster(config, name, earlier, effort=effort)
+            return await diagnose_external_cluster(config, name, earlier, effort=effort, deep=deep)
 
         return from_outside
 
@@ -92,6 +97,6 @@ def find_diagnosis(
 
         async with opening.open_cluster(chosen.wanted, chosen.state) as context:
             external.log_in(context.connection)
-            return await diagnose.diagnose_cluster(context, earlier, effort=effort)
+            return await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
 
     return with_hosts

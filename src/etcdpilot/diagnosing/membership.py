@@ -128,8 +128,13 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
 def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
     """For a member of an external cluster. Without a quorum, etcd changes no member, and adding one
     needs a connection to each of the others."""
-    start = "Look at its log, and start it."
-    if signs_of(member, evidence).peer_port is Port.HANGS:
+    start, signs = "Look at its log, and start it.", signs_of(member, evidence)
+    if signs.peer_port is Port.RESPONDS and signs.is_connected:
+        return (
+            "Do not replace it: it runs, and the other members are connected to it. Look at its log. If clients "
+            "leak connections, it has reached its limit of open files."
+        )
+    if signs.peer_port is Port.HANGS:
         start = "Look at its host: is the disk or the processor busy? Then restart etcd there."
     if not quorum_of(evidence).holds:
         return start
