@@ -203,6 +203,7 @@ def test_an_upgrade_to_3_6_waits_until_the_stored_membership_is_correct(
     upgrade(cluster, "3.5.35")
     refused = upgrade(cluster, "3.6.16", code=6).err
     assert "is a learner in it" in refused and "etcdpilot restart" in refused
+    assert "--member" not in refused, "restarting only the member with this disk does not help"
     assert versions(cluster) == {"3.5.35"}
     cluster.run("restart", "--yes")
     assert versions(cluster) == {"3.5.35"}, (

@@ -90,8 +90,8 @@ async def check_member_tables(step: CheckStoredMembership, context: StepContext)
                 f"The disk of {name} has a different list of members than the cluster.",
                 why=f"{'; '.join(wrong)}. etcd 3.6 would use this wrong list.",
                 remedy=Remedy(
-                    "This etcd 3.5 corrects the list when it starts. Restart the member:",
-                    Command("restart --member {}", name),
+                    "This etcd 3.5 corrects the entry of a member when that member starts. Restart all:",
+                    Command("restart"),
                     "Then run the same command again.",
                 ),
             )
