@@ -33,6 +33,7 @@ FILES = (
     "etcdpilot/model/selection.py",
     "etcdpilot/model/sentences.py",
     "etcdpilot/model/unreachable.py",
+    "etcdpilot/model/etcd/v2_api.py",
     "etcdpilot/model/etcd/versions.py",
 )
 NEEDS = ("grpcio", "protobuf")

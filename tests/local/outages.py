@@ -6,6 +6,7 @@ import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from tests.local.restoring import Restoring
 from tests.local.test_certificates import NAMES, Certified
 
 
@@ -52,8 +53,15 @@ def damage_all_members(cluster: Certified) -> None:
 
 
 def fill_the_database(cluster: Certified) -> None:
+    """Most of it with revisions that are older than the 1,000 which the repair keeps."""
+
+    async def write_history(client) -> None:
+        for value in (*["x" * 1_000_000] * 5, *["x"] * 1000):
+            await client.kv.put("/large", value, timeout=60)
+
     cluster.edit("etcd:\n", "etcd:\n  options: {quota-backend-bytes: 8MiB}\n")
     cluster.run("apply", "--yes")
+    Restoring.run_with_client(cluster, write_history)
     for _ in range(40):
         if cluster.run("kv", "put", "/large", stdin="x" * 1_000_000, code=None).code:
             break

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pytest
 
-from etcdpilot.applying import restoring, services
+from etcdpilot.applying import failover, restoring, services
 from etcdpilot.model.advice import rendered
 from etcdpilot.model.reports import survivors
 from etcdpilot.model.selection import Selection
@@ -26,13 +26,13 @@ class Defect(NamedTuple):
     variant: Variant = Variant()
 
 
-async def nothing(*_):
+async def nothing(*_, **__):
     pass
 
 
-def status_with_a_note(context, real=status.status_of_cluster):
+def status_with_a_note(context, real=status.status_of_cluster, **more):
     (context.state.root / "looked").write_text("")
-    return real(context)
+    return real(context, **more)
 
 
 def with_an_unknown_option(advice, selection, **more):
@@ -61,12 +61,14 @@ DEFECTS = {
             (services.stop_leader_last, nothing),
             (restoring.require_gone, nothing),
             (restoring.require_silence, nothing),
+            (restoring.require_none_returned, lambda *_: None),
+            (restoring.disable, nothing),
         ],
         [Action("restore")],
         "The data of a running member was moved",
     ),
     "a pause is not recorded": Defect(
-        [(paused.note_paused, lambda *_: None)],
+        [(paused.note_paused, lambda *_: None), (failover.note_on, nothing)],
         [Action("restart")],
         "still paused",
         Variant(consumers=True),

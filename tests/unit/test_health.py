@@ -10,6 +10,7 @@ import pytest
 
 from etcdpilot.applying import waits
 from etcdpilot.applying.health import data_proof
+from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
@@ -77,7 +78,9 @@ class Cluster:
         return SimpleNamespace(maintenance=maintenance, kv=SimpleNamespace(range=read))
 
     async def proof(self, *alarms):
-        connection = SimpleNamespace(client=lambda: self, endpoints={name: name for name in "abc"})
+        endpoints = {name: Endpoint(name, 2379, secure=False) for name in "abc"}
+        client = SimpleNamespace(at=lambda endpoint: self.at(endpoint.host))
+        connection = SimpleNamespace(client=lambda: client, endpoints=endpoints)
         statuses = tuple((name, Known(self.status(name))) for name in "abc")
         return await data_proof(connection, EtcdObservation(Known(()), statuses, alarms))
 

@@ -19,7 +19,7 @@ from cryptography.x509.oid import NameOID
 from etcdpilot.console.diagnosis_report import html_report, markdown_report
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import reading
+from etcdpilot.etcd import http_session, reading
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts import look as look_script
 from etcdpilot.hosts.connection_errors import unreachable
@@ -37,7 +37,6 @@ from etcdpilot.model.spec.certificates import AuthoritySpec, name_text
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.state.observation import DataObservation, Machine, ServiceObservation
-from etcdpilot.observing import metrics
 from etcdpilot.observing.cluster import look
 from etcdpilot.observing.consumers import FILES, consumers_in, probes_in
 from etcdpilot.observing.members import own_status
@@ -141,7 +140,7 @@ def test_variables_without_a_command_line_are_refused(body: str) -> None:
 def test_an_endless_metrics_page_is_not_read(
     monkeypatch: pytest.MonkeyPatch, answer: bytes, why: str
 ) -> None:
-    monkeypatch.setattr(metrics, "LARGEST", 1000)
+    monkeypatch.setattr(http_session, "LARGEST", 1000)
 
     async def talk() -> None:
         async def answering(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -151,7 +150,7 @@ def test_an_endless_metrics_page_is_not_read(
 
         async with await asyncio.start_server(answering, "127.0.0.1", 0) as server:
             port = server.sockets[0].getsockname()[1]
-            await metrics.get(Endpoint("127.0.0.1", port, secure=False), "/metrics", None)
+            await http_session.get(Endpoint("127.0.0.1", port, secure=False), "/metrics", None)
 
     with pytest.raises(ValueError, match=why):
         asyncio.run(talk())

@@ -48,8 +48,7 @@ class Replacement:
 
     async def status(self, context: ClusterContext) -> Status:
         site = self.site
-        observed, now = site.etcd_observation(), site.membership_now()
-        return status_of(context.wanted.roster, observed, now, {}, site.recorded)
+        return status_of(context.wanted.roster, site.etcd_observation(), None, {}, site.recorded)
 
     async def edit(self, text: str, host: str) -> str:
         edit = members.replace("b", host, frozenset()).edit

@@ -13,6 +13,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.restoring import MiB
 from etcdpilot.model.state.standing import described
@@ -20,6 +21,7 @@ from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.unreachable import NoAnswer
+from etcdpilot.planning.checks.adopted import expired_originals, renewing_originals
 
 START_FIRST = Remedy("Start the members that are down first:", Command("up"))
 GET_CLOSER = Remedy(
@@ -101,10 +103,13 @@ def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) ->
         if Trait.MAY_COST_QUORUM not in step.traits:
             continue
         if len(running) > len(voters) // 2 >= len(running - set(step.hosts)):
+            expired = expired_originals(inputs, Purpose.SERVER, Purpose.PEER)
             yield Refusal(
                 f"Cannot {step.title}: they run, and the cluster may need them for its quorum.",
                 "They do not answer this machine, but they may still answer their clients.",
-                Remedy(
+                "Their certificates have expired. " + renewing_originals(inputs, expired)
+                if expired and inputs.wanted.issues_certificates
+                else Remedy(
                     "Make sure that this machine can connect to their client ports, and run this again. If no client "
                     "can use the cluster, stop all members, and start them with their new files:",
                     Command("down"),

@@ -7,6 +7,7 @@ data is not changed. Another plan, once they answer, is for the programs that us
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from itertools import takewhile
 
 from etcdpilot.model.advice import Command, Remedy
@@ -42,6 +43,10 @@ WITHOUT: OptOuts = {
 def rescue_plan(inputs: PlanningInput, *, new_authority: bool) -> Plan:
     """`new_authority`: the old one has expired, or its key is lost."""
     recorded = inputs.recorded
+    if any(no_authority_to_sign(inputs)):
+        # Open connections may keep a quorum, but nothing can be renewed through them.
+        members = inputs.observed.membership.directly_reached
+        inputs = replace(inputs, observed=replace(inputs.observed, membership=members))
     if has_last_certificates(inputs) and not new_authority:
         return last_renewal_plan(inputs)
     if recorded.is_between_clusters:
