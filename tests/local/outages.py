@@ -56,7 +56,7 @@ def fill_the_database(cluster: Certified) -> None:
     """Most of it with revisions that are older than the 1,000 which the repair keeps."""
 
     async def write_history(client) -> None:
-        for value in (*["x" * 1_000_000] * 5, *["x"] * 1000):
+        for value in (*["x" * 100_000] * 40, *["x"] * 1000):
             await client.kv.put("/large", value, timeout=60)
 
     cluster.edit("etcd:\n", "etcd:\n  options: {quota-backend-bytes: 8MiB}\n")
