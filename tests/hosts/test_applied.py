@@ -291,7 +291,7 @@ def test_the_cluster_answers_while_one_host_reboots(prod: Site) -> None:
     host = prod.lab.hosts[2]
     host.power_off()
     found = prod.json_output("status")
-    assert found["cluster"]["tolerance"] == 0 and found["members"][2]["state"] == "unreachable"
+    assert found["cluster"]["tolerance"] == 0 and found["members"][2]["state"] == "down"
     assert prod.ctl("put", "meanwhile", "yes") == "OK\n"
     host.power_on()
     assert until(prod.healthy, 30) and keeps_its_data(prod)

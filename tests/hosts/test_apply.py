@@ -139,6 +139,9 @@ def test_larger_clusters(lab: Lab, tmp_path: Path, count: int) -> None:
         "answering": count,
         "needed": count // 2 + 1,
         "holds": True,
+        "hidden": 0,
+        "leaderless": 0,
+        "is_listed": True,
     }
 
 

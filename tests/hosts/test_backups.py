@@ -164,6 +164,4 @@ def test_a_full_database_is_repaired_even_if_the_command_is_killed_at_every_step
     assert len(steps) == 3 and leader in steps[-1] and f"hand the leadership of {leader}" in done
     assert [pid(host) for host in site.lab.hosts] == before and site.healthy()
     site.lab.hosts[2].power_cut()
-    assert (
-        "while another member is unreachable" in site.run("defrag", "--all", "--yes", code=3).stderr
-    )
+    assert "while another member is down" in site.run("defrag", "--all", "--yes", code=3).stderr
