@@ -5,13 +5,15 @@ from __future__ import annotations
 import shutil
 import socket
 import subprocess
+import threading
 from pathlib import Path
 
 import pytest
 import trustme
 
 from etcdpilot.hosts.inventory import FIND, PROCESSES
-from etcdpilot.observing.own_machine import access_to, endpoints_of, find_own_etcds
+from etcdpilot.observing import own_machine
+from etcdpilot.observing.own_machine import access_at, access_to, endpoints_of, find_own_etcds
 from lab.probes import until
 
 FLAGS = (
@@ -54,19 +56,29 @@ def unit(root: Path, name: str, arguments: str) -> None:
 def test_a_client_certificate_next_to_the_ca_of_the_local_member_is_used(root: Path) -> None:
     write(root / "etc/kubernetes/manifests/etcd.yaml", KUBEADM)
     (found,) = find_own_etcds(root)
-    access = access_to(found)
+    access = access_at(endpoints_of(found), found)
     assert access is not None and found.where == "/etc/kubernetes/manifests/etcd.yaml"
-    assert Path(access.cacert).samefile(root / "pki/etcd/ca.crt")
-    assert Path(access.cert).samefile(root / "pki/etcd/healthcheck-client.crt")
-    assert Path(access.key).samefile(root / "pki/etcd/healthcheck-client.key")
+    assert access.cacert == "/pki/etcd/ca.crt"
+    assert access.cert == "/pki/etcd/healthcheck-client.crt"
+    assert access.key == "/pki/etcd/healthcheck-client.key"
 
 
-def test_if_the_local_member_accepts_connections_only_its_endpoint_is_used(root: Path) -> None:
+@pytest.mark.parametrize(("answer", "count"), [(b"\0", 1), (b"SSH-2.0", 2), (b"", 2)])
+def test_the_other_members_are_asked_only_if_the_local_one_does_not_answer(
+    root: Path, monkeypatch: pytest.MonkeyPatch, answer: bytes, count: int
+) -> None:
+    def greet() -> None:
+        with server.accept()[0] as line:
+            line.recv(100)
+            line.sendall(answer)
+
+    monkeypatch.setattr(own_machine, "ACCEPT_SECONDS", 30)
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"http://127.0.0.1:{server.getsockname()[1]}"
         unit(root, "etcd", f"--advertise-client-urls={url} --initial-cluster=b=http://127.0.0.2:1")
+        threading.Thread(target=greet, daemon=True).start()
         access = access_to(find_own_etcds(root)[0])
-    assert access is not None and access.endpoints == (url,)
+    assert access is not None and access.endpoints[0] == url and len(access.endpoints) == count
 
 
 def test_the_arguments_of_a_running_process_are_not_trusted(root: Path) -> None:
@@ -160,8 +172,9 @@ def test_if_a_service_is_down_its_unit_and_environment_file_are_read(root: Path)
     assert endpoints_of(found) == ("http://10.0.0.9:2379", "http://b:2379")
 
 
-def test_without_a_client_certificate_there_is_no_access(root: Path) -> None:
+def test_without_a_client_certificate_the_member_is_still_looked_at(root: Path) -> None:
     unit(root, "etcd", FLAGS)
     for path in (root / "pki/etcd").glob("*.key"):
         path.unlink()
-    assert access_to(find_own_etcds(root)[0]) is None
+    access = access_to(find_own_etcds(root)[0])
+    assert access is not None and (access.cacert, access.cert) == ("/pki/etcd/ca.crt", "")

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import trustme
 
+from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs import pem
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Unknown
@@ -46,7 +47,7 @@ def test_a_file_without_a_certificate_is_named_as_not_checked(data):
 
 
 def test_a_directory_in_place_of_a_certificate_is_not_read(tmp_path):
-    assert isinstance(read(str(tmp_path)), Unknown)
+    assert isinstance(read(LocalMachine(), str(tmp_path)), Unknown)
 
 
 def test_a_ca_that_expires_soon_is_reported():

@@ -210,22 +210,24 @@ def from_file(
 def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
     """The cluster that has a member here. Raises `missing` if there is none, if there are several,
     or if this user cannot use it."""
-    from etcdpilot.observing.own_machine import access_to, endpoints_of, find_own_etcds
+    from etcdpilot.observing.own_machine import (
+        access_to,
+        endpoints_of,
+        find_own_etcds,
+        one_of_each_cluster,
+    )
 
-    found = find_own_etcds()
+    found = one_of_each_cluster(find_own_etcds())
     access = access_to(found[0]) if len(found) == 1 else None
     if access is not None:
         with_pair = f", with {access.cert}" if access.cert else ""
+        if access.cacert and not access.cert:
+            with_pair = ". No client certificate was found: pass --cert and --key if it needs one"
         print_note(
             f"Using the etcd of this machine ({found[0].where}): {access.endpoints[0]}{with_pair}"
         )
         return ExternalCluster(access.endpoints, access.cacert, access.cert, access.key)
-    if len(found) == 1 and os.geteuid() == 0:
-        missing.advice += (
-            f"\nThere is an etcd on this machine ({found[0].where}), but no client certificate for it was found.\n"
-            "To use it, pass --endpoints, --cacert, --cert and --key."
-        )
-    elif len(found) == 1:
+    if len(found) == 1:
         missing.advice += (
             f"\nThere is an etcd on this machine ({found[0].where}). To use it, run this as root, or pass --endpoints,\n"
             "--cacert, --cert and --key."

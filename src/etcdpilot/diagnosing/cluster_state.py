@@ -224,9 +224,10 @@ def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
 
 
 def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence) -> list[Finding]:
-    """Rules advise new members whatever the release is. Before 3.4, an upgrade comes first."""
-    first = upgrade_first(evidence)
-    return [replace(each, remedy=workable(each.remedy, first)) for each in findings]
+    """Rules advise new members whatever the release is. Before 3.4, an upgrade comes first. If
+    kubeadm or the like manages the members, they join through it."""
+    first, manager = upgrade_first(evidence), evidence.manager
+    return [replace(x, remedy=workable(manager.corrected(x.remedy), first)) for x in findings]
 
 
 def replacing(evidence: ClusterEvidence, name: str) -> Remedy:

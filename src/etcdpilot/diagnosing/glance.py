@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 
 from etcdpilot.diagnosing import data, identity, membership, returned
@@ -10,6 +11,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.status import MemberRow, Status
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.standing import Port, Signs
 
@@ -26,11 +28,15 @@ RULES = (
 )
 
 
-def worst_at_a_glance(status: Status, now: datetime, *, managed: bool) -> Finding | None:
+def worst_at_a_glance(
+    status: Status, now: datetime, *, managed: bool, installed: tuple[InstalledMember, ...] = ()
+) -> Finding | None:
     """None if nothing deserves attention. Without a quorum, `status` says so itself."""
     if status.observed is None:
         return None
-    evidence = evidence_of(status, status.observed, now, managed=managed)
+    evidence = replace(
+        evidence_of(status, status.observed, now, managed=managed), installed=installed
+    )
     rules = RULES if status.quorum.holds else returned.RULES
     found = [with_lost_data(each, status) for rule in rules for each in rule(evidence)]
     found = with_workable_advice(found, evidence)

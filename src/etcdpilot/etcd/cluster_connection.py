@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.login import Password
     from etcdpilot.model.advice import Advice
+    from etcdpilot.model.state.installed import InstalledMember
 
 CONNECT_SECONDS = 0.8
 BeforeChange = Callable[[], Awaitable[None]]
@@ -31,16 +32,18 @@ class TlsCredentials:
     key: bytes = field(repr=False)
     ca_file: str = ""  # for messages, if the user has named the files
     certificate_file: str = ""
+    machine: str = ""  # that has these files, unless it is this one
 
 
 @dataclass(frozen=True, slots=True)
 class ClientConfig:
-    """How to reach an external cluster."""
+    """How to reach an external cluster. `installed`: its members on machines that can be read."""
 
     endpoints: tuple[str, ...]
     credentials: TlsCredentials | None = None
     user: str | None = None
     password: str = field(default="", repr=False)
+    installed: tuple[InstalledMember, ...] = ()
 
     @property
     def urls(self) -> dict[str, str]:

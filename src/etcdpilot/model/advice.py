@@ -196,6 +196,20 @@ class Remedy:
             tuple(each if isinstance(each, str) else instead(each) for each in self.parts)
         )
 
+    def expanding(self, steps: Callable[[Command], Remedy | None]) -> Remedy:
+        """With the `steps` for a command on lines of their own, if there are any."""
+
+        def of_line(line: tuple[Part, ...]) -> Remedy:
+            for place, part in enumerate(line):
+                if isinstance(part, Command) and (instead := steps(part)) is not None:
+                    before, after = trimmed(line[:place]), trimmed(line[place + 1 :])
+                    return Remedy(before, instead, of_line(after))
+            return Remedy(line)
+
+        if all(steps(each) is None for each in self.commands):
+            return self
+        return Remedy(*map(of_line, self.lines()))
+
     def indented(self, start: str) -> Remedy:
         return Remedy(*((start, *line) for line in self.lines()))
 
@@ -233,6 +247,15 @@ class Remedy:
 
 
 Advice = Remedy | str  # a string has no commands in it
+
+
+def trimmed(parts: tuple[Part, ...]) -> tuple[Part, ...]:
+    """A piece of a line, without the spaces and the full stop that stood next to a command."""
+    if parts and isinstance(parts[0], str):
+        parts = (parts[0].lstrip(". "), *parts[1:])
+    if parts and isinstance(parts[-1], str):
+        parts = (*parts[:-1], parts[-1].rstrip())
+    return tuple(filter(None, parts))
 
 
 def cleaned(advice: Advice) -> Remedy:

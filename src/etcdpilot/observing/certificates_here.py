@@ -1,55 +1,65 @@
-"""Finds the certificates on this machine that belong to a cluster: those that were given, those of
-its member here, and those of programs that use it. `status` does this too, so nothing is parsed."""
+"""Finds the certificates that belong to a cluster on this machine, or on the hosts of --host: those
+that were given, those of its members there, and those of programs that use it. `status` does this
+too, so nothing is parsed."""
 
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
-from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.state.installed import THIS_MACHINE as THIS_MACHINE
+from etcdpilot.model.state.installed import InstalledMember, MachineAccess, manager_of
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
-from etcdpilot.observing.consumers import consumers_in, files_here
-from etcdpilot.observing.own_machine import MANIFEST, OwnEtcd, find_own_etcds, is_reached_at
+from etcdpilot.observing.consumers import consumers_in, files_on
 from etcdpilot.pki import kubeadm
 
-THIS_MACHINE = "this machine"
-LARGEST = 4 << 20
+MISSING = Unknown("It is missing.")
 
 
 @dataclass(frozen=True, slots=True)
 class CertificatesHere:
-    """`of_consumers` may also be for other clusters."""
+    """Those of one machine. `of_consumers` may also be for other clusters."""
 
+    place: str
     files: tuple[UsedCertificate, ...]
     of_consumers: tuple[UsedCertificate, ...]
     kubeadm_directory: str = ""  # if kubeadm can renew the certificates in it
-    peers: tuple[tuple[str, str], ...] = ()  # names and URLs, with which the member here began
+    renewal: Advice = ""  # if another manager renews them
 
 
 def certificates_here(
-    endpoints: Iterable[Endpoint], own: TlsCredentials | None
-) -> CertificatesHere:
-    secure = [each for each in endpoints if each.secure]
-    if not secure:
-        return CertificatesHere((), ())
-    etcd = next((each for each in find_own_etcds() if is_reached_at(each, secure)), None)
-    files, directory = [*given(own)], kubeadm_directory(etcd) if etcd else ""
-    if etcd is not None:
-        files += of_member(etcd, directory)
-    paths = {each.path for each in files}
-    cluster = etcd.options.get("initial-cluster", "") if etcd else ""
-    return CertificatesHere(
-        tuple(files),
-        tuple(each for each in of_consumers_here() if each.path not in paths),
-        directory if os.access(f"{directory}/{kubeadm.AUTHORITY_KEY}", os.F_OK) else "",
-        tuple(re.findall(r"([^=,\s]+)=(https://[^,\s]+)", cluster)),
-    )
+    installed: Sequence[InstalledMember], own: TlsCredentials | None
+) -> tuple[CertificatesHere, ...]:
+    """For each machine. A given file is on this one, unless it was read from a host."""
+    machines = {x.machine.name: x.machine for x in installed} or {THIS_MACHINE: LocalMachine()}
+    found = []
+    for name, machine in machines.items():
+        etcds = [each for each in installed if each.machine is machine]
+        directory = next(filter(None, map(kubeadm_directory, etcds)), "")
+        files = [*given(own)] if name == ((own and own.machine) or THIS_MACHINE) else []
+        files += [file for each in etcds for file in of_member(each, directory)]
+        paths = {each.path for each in files}
+        has_key = directory and "ca.key" in machine.names(f"{directory}/etcd")
+        found.append(
+            CertificatesHere(
+                name,
+                tuple(files),
+                tuple(each for each in of_consumers_on(machine) if each.path not in paths),
+                directory if has_key else "",
+                "" if directory else manager_of(etcds).renewal,
+            )
+        )
+    if own is not None and not own.machine and THIS_MACHINE not in machines:
+        found.append(CertificatesHere(THIS_MACHINE, tuple(given(own)), ()))
+    return tuple(found)
 
 
 def given(own: TlsCredentials | None) -> Iterator[UsedCertificate]:
@@ -65,36 +75,39 @@ def absolute(path: str) -> str:
     return path and os.path.normpath(Path(path).absolute())
 
 
-def kubeadm_directory(etcd: OwnEtcd) -> str:
-    is_static_pod = etcd.where == f"/{MANIFEST}"
+def kubeadm_directory(etcd: InstalledMember) -> str:
+    is_static_pod = isinstance(etcd.manager, Kubeadm)
     return kubeadm.directory_of(etcd.path("cert-file")) if is_static_pod else ""
 
 
-def of_member(etcd: OwnEtcd, kubeadm_directory: str) -> Iterator[UsedCertificate]:
-    for name, purpose in named_files(etcd.options):
-        path = str(etcd.root / name.lstrip("/"))
-        yield UsedCertificate(path, purpose, etcd.where, read(path))
+def of_member(etcd: InstalledMember, kubeadm_directory: str) -> Iterator[UsedCertificate]:
+    for path, purpose in named_files(etcd.options, etcd.directory):
+        yield UsedCertificate(path, purpose, etcd.where, read(etcd.machine, path))
     clients = {kubeadm.HEALTH_CHECK: "health checks", kubeadm.API_SERVER: "kube-apiserver"}
     for name, user in clients.items() if kubeadm_directory else ():
-        if os.access(path := f"{kubeadm_directory}/{name}", os.F_OK):
-            yield UsedCertificate(path, Purpose.CLIENT, user, read(path), is_vital=False)
+        path = f"{kubeadm_directory}/{name}"
+        if (content := read(etcd.machine, path)) is not MISSING:
+            yield UsedCertificate(path, Purpose.CLIENT, user, content, is_vital=False)
 
 
 def of_consumers_here(listed: Collection[str] = ()) -> Iterator[UsedCertificate]:
     """Except those with the `listed` files of settings."""
-    for consumer in consumers_in(THIS_MACHINE, dict(files_here())):
+    return of_consumers_on(LocalMachine(), listed)
+
+
+def of_consumers_on(
+    machine: MachineAccess, listed: Collection[str] = ()
+) -> Iterator[UsedCertificate]:
+    for consumer in consumers_in(machine.name, files_on(machine)):
         if (path := consumer.certificate) and consumer.file not in listed:
-            yield UsedCertificate(
-                path, Purpose.CLIENT, consumer.program, read(path), is_vital=False
-            )
+            content = read(machine, path)
+            yield UsedCertificate(path, Purpose.CLIENT, consumer.program, content, is_vital=False)
 
 
-def read(path: str) -> Known[bytes] | Unknown:
-    """The user of a program may have chosen the path, and a pipe there would never end."""
+def read(machine: MachineAccess, path: str) -> Known[bytes] | Unknown:
     try:
-        if not Path(path).is_file():
-            return Unknown("It is missing.")
-        with Path(path).open("rb") as file:
-            return certificates_in(file.read(LARGEST))
+        return certificates_in(machine.read(path))
+    except FileNotFoundError:
+        return MISSING
     except OSError as error:
         return Unknown(f"{error.strerror}.")

@@ -12,6 +12,7 @@ from typing import Any
 
 from etcdpilot.model.reports.client_paths import ClientApi
 from etcdpilot.model.reports.evidence import Consumer, LivenessProbe
+from etcdpilot.model.state.installed import MachineAccess
 
 API_SERVER = "/etc/kubernetes/manifests/kube-apiserver.yaml"
 ETCD_POD = "/etc/kubernetes/manifests/etcd.yaml"
@@ -28,6 +29,18 @@ def files_here() -> Iterator[tuple[str, str]]:
     for path in filter(os.path.isfile, FILES):
         with suppress(OSError):
             yield path, Path(path).read_text(errors="replace")
+
+
+def files_on(machine: MachineAccess) -> dict[str, str]:
+    """The same for any machine."""
+    if not machine.is_remote:
+        return dict(files_here())
+    machine.expect(FILES)
+    found = {}
+    for path in FILES:
+        with suppress(OSError):
+            found[path] = machine.read(path).decode(errors="replace")
+    return found
 
 
 def is_here(host: str) -> bool:

@@ -1,8 +1,9 @@
-"""The certificates of a cluster that somebody else runs: what its ports show, and its files on this
-machine. No member has to answer."""
+"""The certificates of a cluster that somebody else runs: what its ports show, and its files on the
+machines that can be read. No member has to answer."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
@@ -12,8 +13,8 @@ from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.state.installed import THIS_MACHINE, InstalledMember
 from etcdpilot.observing.certificates_here import (
-    THIS_MACHINE,
     CertificatesHere,
     certificates_here,
 )
@@ -41,27 +42,31 @@ async def look_at_external_certificates(
     ports: Sequence[MemberPort],
     own: TlsCredentials | None,
     now: datetime,
+    installed: Sequence[InstalledMember],
     within: float = CHAIN_SECONDS,
 ) -> CertificateReport:
     """Files first: they say best what to renew."""
     if not ports:
         return CertificateReport(name, now, ())
     chains = await chains_at(ports, own, within)
-    here = certificates_here([port.endpoint for port in ports], own)
     if not any(port.purpose is Purpose.PEER for port in ports):
-        more = await chains_at(tuple(likely_peer_ports(chains, here)), own, within)
+        more = await chains_at(tuple(likely_peer_ports(chains, installed)), own, within)
         chains |= {port: chain for port, chain in more.items() if isinstance(chain, Known)}
     trusted = own.ca if own else b""
     served = [served_row(port, chain, trusted, now) for port, chain in chains.items()]
-    return CertificateReport.of(name, now, (*rows_here(here, served, trusted, now), *served))
+    machines = certificates_here(installed, own)
+    files = (row for here in machines for row in rows_here(here, served, trusted, now))
+    return CertificateReport.of(name, now, (*files, *served))
 
 
 def likely_peer_ports(
-    chains: Mapping[MemberPort, Chain], here: CertificatesHere
+    chains: Mapping[MemberPort, Chain], installed: Sequence[InstalledMember]
 ) -> Iterator[MemberPort]:
     """For members whose list is not known. Until a member has had a leader, its client port accepts
     connections and stays silent. Its peer port answers, and is the next one as a rule."""
-    known = [port for name, url in here.peers for port in port_at(name, Purpose.PEER, (url,))]
+    began = ",".join(each.options.get("initial-cluster", "") for each in installed)
+    peers = dict.fromkeys(re.findall(r"([^=,\s]+)=(https://[^,\s]+)", began))
+    known = [port for name, url in peers for port in port_at(name, Purpose.PEER, (url,))]
     yield from known
     for port, chain in chains.items():
         endpoint = port.endpoint
@@ -79,17 +84,18 @@ def rows_here(
     shown = [each.facts for each in served if isinstance(each, CertificateRow) and each.facts]
     files = {(file.path, file.purpose): file for file in reversed(here.files)}
     once = [file for file in here.files if files[file.path, file.purpose] is file]
-    rows = list(used_rows(THIS_MACHINE, once, now, rules=OF_CLIENTS, shown=shown))
+    rows = list(used_rows(here.place, once, now, rules=OF_CLIENTS, shown=shown))
     if here.of_consumers:
         from etcdpilot.observing.consumer_certificates import found_consumer_rows
 
-        rows += found_consumer_rows(THIS_MACHINE, here.of_consumers, trusted, now)
+        rows += found_consumer_rows(here.place, here.of_consumers, trusted, now)
     if not here.kubeadm_directory:
-        return rows
+        return [with_remedy(each, here.renewal) for each in rows] if here.renewal else rows
     due = {each.path for each in rows if isinstance(each, CertificateRow) and each.findings}
     names = {f"{here.kubeadm_directory}/{name}": name for name in kubeadm.NAMES}
+    there = "" if here.place == THIS_MACHINE else f" on {here.place}"
     remedy = kubeadm.renewal(
-        "Run this as root, then check the other control plane nodes. No restart is needed:",
+        f"Run this as root{there}, then check the other control plane nodes. No restart is needed:",
         here.kubeadm_directory,
         [name for path, name in names.items() if path in due],
     )

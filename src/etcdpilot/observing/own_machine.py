@@ -1,32 +1,28 @@
-"""The etcd of this machine: where its clients connect, and with which certificate.
-
-It is found in what root has configured: the manifest of kubeadm, or a systemd unit. A process
-proves nothing: any user can start one that is called etcd, even in the name of root, with an
-address at which it waits for a password.
-"""
+"""The etcd of this machine, and how clients reach a member that was found on a machine: where, and
+with which certificate."""
 
 from __future__ import annotations
 
-import os
+import posixpath
 import re
 import socket
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.etcd.endpoints import DEFAULT_PORT, Endpoint
-from etcdpilot.libs.values import dataclass
+from etcdpilot.etcd.cluster_connection import client_hello
+from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint
+from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts
 from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.state.installed import InstalledMember, MachineAccess
+from etcdpilot.observing.installations import certificate_at, find_etcds
 
-MANIFEST = "etc/kubernetes/manifests/etcd.yaml"
-UNITS = ("etc/systemd/system", "usr/lib/systemd/system", "lib/systemd/system")
-STARTS_ETCD = re.compile(r'/etcd([-.]?v?\d[^/" ]*)?(["\s]|$)')
 ACCEPT_SECONDS = 0.3
-# Client certificates as kubeadm, kubespray and the usual tutorials call them, beside the CA.
+# Client certificates as kubeadm, k3s, k0s, kubespray and the usual tutorials call them, beside the
+# CA.
 CLIENT_PAIRS = (
     ("healthcheck-client.crt", "healthcheck-client.key"),
     ("../apiserver-etcd-client.crt", "../apiserver-etcd-client.key"),
@@ -37,105 +33,60 @@ CLIENT_PAIRS = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class OwnEtcd:
-    """What was found."""
-
-    where: str  # "etcd.service"
-    options: Mapping[str, str]
-    variables: Mapping[str, str]  # of etcdctl
-    root: Path  # where its paths begin
-    is_hidden: bool = False  # whether only root can read its options
-
-    def path(self, option: str) -> str:
-        """A file that it is started with; empty if there is none."""
-        name = self.options.get(option, "")
-        return str(self.root / name.lstrip("/")) if name else ""
+def find_own_etcds(root: Path = Path("/")) -> tuple[InstalledMember, ...]:
+    """The members on this machine, whether they run or not."""
+    return find_etcds(LocalMachine(str(root)))
 
 
-def find_own_etcds(root: Path = Path("/")) -> tuple[OwnEtcd, ...]:
-    """One of each cluster that has members here, whether they run or not."""
-    found = (*manifests(root), *units(root))
-    clusters = {each.options.get("initial-cluster", each.where): each for each in found}
-    return tuple(clusters.values())
+def one_of_each_cluster(found: Iterable[InstalledMember]) -> tuple[InstalledMember, ...]:
+    return tuple({x.options.get("initial-cluster", x.where): x for x in found}.values())
 
 
-def access_to(etcd: OwnEtcd) -> ClientAccess | None:
-    """None if this user cannot read what it needs. The other members are asked only if this one
-    accepts no connections: the list may be old."""
+def access_to(etcd: InstalledMember) -> ClientAccess | None:
+    """For a member on this machine. The other members are asked only if this one does not answer:
+    the list may be old."""
+    endpoints = endpoints_of(etcd)
+    if len(endpoints) > 1 and serves(Endpoint.parse(endpoints[0])):
+        endpoints = endpoints[:1]
+    return access_at(endpoints, etcd)
+
+
+def access_at(endpoints: tuple[str, ...], etcd: InstalledMember) -> ClientAccess | None:
+    """With paths on its machine, and without files that are missing: `doctor` has to report those.
+    None if this user may not read what it needs."""
     if etcd.is_hidden:
         return None
-    endpoints = endpoints_of(etcd)
-    if accepts_connections(Endpoint.parse(endpoints[0])):
-        endpoints = endpoints[:1]
     if not endpoints[0].startswith("https:"):
         return ClientAccess(endpoints)
     authority = etcd.variables.get("ETCDCTL_CACERT") or etcd.path("trusted-ca-file")
     certificate, key = client_pair(etcd, authority)
-    if not certificate and "trusted-ca-file" in etcd.options:
+    needed = (authority,) if certificate else (authority, etcd.path("key-file"))
+    if authority and any(isinstance(why_unread(etcd.machine, x), PermissionError) for x in needed):
         return None
+    authority = "" if why_unread(etcd.machine, authority) else authority
     return ClientAccess(endpoints, authority, certificate, key)
 
 
-def accepts_connections(endpoint: Endpoint) -> bool:
+def serves(endpoint: Endpoint) -> bool:
+    """A member that waits for its first leader accepts connections, and stays silent."""
     try:
-        socket.create_connection((endpoint.host, endpoint.port), ACCEPT_SECONDS).close()
+        with socket.create_connection((endpoint.host, endpoint.port), ACCEPT_SECONDS) as line:
+            line.sendall(client_hello(endpoint) if endpoint.secure else HTTP2_GREETING)
+            return line.recv(1) == (b"\x16" if endpoint.secure else b"\0")
     except OSError:
         return False
-    return True
 
 
-def manifests(root: Path) -> Iterator[OwnEtcd]:
-    with suppress(OSError, ValueError):
-        text = (root / MANIFEST).read_text()
-        from etcdpilot.observing.etcd_units import manifest_options
-
-        yield OwnEtcd(f"/{MANIFEST}", manifest_options(text), {}, root)
-
-
-def units(root: Path) -> Iterator[OwnEtcd]:
-    """Every unit that starts etcd, whatever it is called. The first directory counts."""
-    listed = {folder: names_in(folder) for folder in (f"{root}/{each}" for each in UNITS)}
-    folders = {name: folder for folder, names in reversed(listed.items()) for name in names}
-    for name in sorted(each for each in folders if each.endswith(".service")):
-        parts = [f"{folders[name]}/{name}"]
-        for folder, names in listed.items():
-            if f"{name}.d" in names:
-                parts += sorted(map(str, Path(folder, f"{name}.d").glob("*.conf")))
-        with suppress(OSError, ValueError):
-            unit = "\n".join(map(text_of, parts))
-            if "/etcd" in unit:
-                yield from of_unit(name, unit, root)
+def members_at(
+    endpoints: Sequence[Endpoint], found: Sequence[InstalledMember]
+) -> tuple[InstalledMember, ...]:
+    """Those of the cluster at these endpoints."""
+    ours = [each for each in found if is_reached_at(each, endpoints)]
+    lists = {each.options.get("initial-cluster") for each in ours} - {None}
+    return tuple(x for x in found if x in ours or x.options.get("initial-cluster") in lists)
 
 
-def names_in(folder: str) -> frozenset[str]:
-    try:
-        return frozenset(each.name for each in os.scandir(folder))
-    except OSError:
-        return frozenset()
-
-
-def text_of(path: str) -> str:
-    with open(path, "rb", buffering=0) as file:  # noqa: PTH123 - quicker, for hundreds of units
-        return file.read().decode()
-
-
-def of_unit(name: str, unit: str, root: Path) -> Iterator[OwnEtcd]:
-    from etcdpilot.observing.etcd_units import start_command, unit_environment, unit_options, values
-
-    def read(path: str) -> str:
-        return (root / path.lstrip("/")).read_text()
-
-    ends_by_itself = values(unit, "Type")[-1:] == ["oneshot"]  # such as a backup
-    if ends_by_itself or not STARTS_ETCD.search(start_command(unit)):
-        return
-    try:
-        yield OwnEtcd(name, unit_options(unit, read), dict(unit_environment(unit, read)), root)
-    except PermissionError:
-        yield OwnEtcd(name, {}, {}, root, is_hidden=True)
-
-
-def is_reached_at(etcd: OwnEtcd, endpoints: Iterable[Endpoint]) -> bool:
+def is_reached_at(etcd: InstalledMember, endpoints: Iterable[Endpoint]) -> bool:
     """Whether one of the client or peer URLs leads to it, or to a member that it was started
     with."""
     names = ("advertise-client-urls", "listen-client-urls", "initial-cluster")
@@ -151,51 +102,78 @@ def place_of(endpoint: Endpoint) -> tuple[str, int]:
     return "" if is_own_machine(endpoint.host) else endpoint.host, endpoint.port
 
 
-def endpoints_of(etcd: OwnEtcd) -> tuple[str, ...]:
+def endpoints_of(etcd: InstalledMember) -> tuple[str, ...]:
     """Its own client URL, and those of the members that it was started with: they use the same port
     as a rule."""
-    urls = etcd.options.get("advertise-client-urls") or etcd.options.get("listen-client-urls", "")
-    own = next(iter(filter(None, urls.split(","))), f"http://localhost:{DEFAULT_PORT}")
+    own = client_url(etcd)
     endpoint = Endpoint.parse(own)
     peers = re.findall(r"=(https?://[^,]+)", etcd.options.get("initial-cluster", ""))
     others = (Endpoint(Endpoint.parse(peer).host, endpoint.port, endpoint.secure) for peer in peers)
     return tuple(dict.fromkeys((own, *map(str, others))))
 
 
-def client_pair(etcd: OwnEtcd, authority: str) -> tuple[str, str]:
+def client_url(etcd: InstalledMember) -> str:
+    """Where it answers on its own machine. After their first start, k3s and RKE2 write only where
+    it listens."""
+    listening = [x for x in etcd.urls("listen-client-urls") if x.startswith("http")]
+    outside = [x for x in listening if not is_loopback(x)]
+    if listening and not outside:
+        return listening[0]
+    advertised = [x for x in etcd.urls("advertise-client-urls") if x.startswith("http")]
+    url = next(iter(advertised or outside), f"http://localhost:{DEFAULT_PORT}")
+    return url.replace("//0.0.0.0", "//127.0.0.1").replace("//[::]", "//[::1]")
+
+
+def is_loopback(url: str) -> bool:
+    host = Endpoint.parse(url).host
+    return is_own_machine(host) and host not in ("0.0.0.0", "::")
+
+
+def client_pair(etcd: InstalledMember, authority: str) -> tuple[str, str]:
     """The first certificate that is for clients, with its key; the member's own may be, too. If
     all have expired, commands still get one, and report that."""
-    pair = etcd.variables.get("ETCDCTL_CERT", ""), etcd.variables.get("ETCDCTL_KEY", "")
-    folder = Path(authority).parent
-    beside = ((str(folder / one), str(folder / other)) for one, other in CLIENT_PAIRS)
+    machine = etcd.machine
+    machine.expect((authority, f"{posixpath.dirname(authority)}/", *files_of(etcd, authority)))
     admins = (
-        (str(key).replace("-key.pem", ".pem"), str(key))
-        for key in sorted(folder.glob("admin*-key.pem"))
+        (f"{folder}/{key.removesuffix('-key.pem')}.pem", f"{folder}/{key}")
+        for folder in [posixpath.dirname(authority)]
+        for key in sorted(machine.names(folder))
+        if key.startswith("admin") and key.endswith("-key.pem")
     )
-    own = etcd.path("cert-file"), etcd.path("key-file")
-    usable = [
-        (facts, certificate, key)
-        for certificate, key in (pair, *beside, *admins, own)
-        if certificate and key and (facts := for_clients(certificate)) and can_read(key)
-    ]
-    valid = [each for each in usable if datetime.now(UTC) < each[0].not_after]
-    return next((each[1:] for each in valid or usable), ("", ""))
+    *named, own = pairs_of(etcd, authority)
+    usable = []
+    for certificate, key in (*named, *admins, own):
+        facts = for_clients(machine, certificate) if certificate and key else None
+        if facts and not why_unread(machine, key):
+            if datetime.now(UTC) < facts.not_after:
+                return certificate, key
+            usable.append((certificate, key))
+    return next(iter(usable), ("", ""))
 
 
-def for_clients(certificate: str) -> CertificateFacts | None:
-    from etcdpilot.pki.reading import read_certificate
+def pairs_of(etcd: InstalledMember, authority: str) -> Iterator[tuple[str, str]]:
+    yield etcd.variables.get("ETCDCTL_CERT", ""), etcd.variables.get("ETCDCTL_KEY", "")
+    folder = posixpath.dirname(authority)
+    for certificate, key in CLIENT_PAIRS if authority else ():
+        yield posixpath.normpath(f"{folder}/{certificate}"), posixpath.normpath(f"{folder}/{key}")
+    yield etcd.path("cert-file"), etcd.path("key-file")
 
-    try:
-        facts = read_certificate(Path(certificate).read_bytes())
-    except (OSError, SpecError):
-        return None
-    usages = set(facts.extended_usages)
+
+def files_of(etcd: InstalledMember, authority: str) -> Iterator[str]:
+    """The certificates. Only the key that is used is fetched from a host."""
+    yield from (certificate for certificate, _ in pairs_of(etcd, authority))
+    yield from map(etcd.path, ("trusted-ca-file", "peer-cert-file", "peer-trusted-ca-file"))
+
+
+def for_clients(machine: MachineAccess, certificate: str) -> CertificateFacts | None:
+    facts = certificate_at(machine, certificate)
+    usages = set(facts.extended_usages) if facts else set()
     return facts if not usages or usages & {CLIENT_AUTH, "any"} else None
 
 
-def can_read(path: str) -> bool:
+def why_unread(machine: MachineAccess, path: str) -> OSError | None:
     try:
-        with Path(path).open("rb"):
-            return True
-    except OSError:
-        return False
+        machine.read(path)
+    except OSError as error:
+        return error
+    return None

@@ -45,7 +45,9 @@ async def report(
 
         ports, own = tuple(ports_of_cluster(wanted, connection)), connection.credentials
         now = context.clock.now()
-        return await look_at_external_certificates(wanted.name, ports, own, now, PORT_SECONDS)
+        return await look_at_external_certificates(
+            wanted.name, ports, own, now, context.installed, PORT_SECONDS
+        )
     from etcdpilot.observing.certificates import look_at_certificates
 
     recorded = remember(context.state, context.identity)

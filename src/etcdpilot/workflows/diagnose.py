@@ -22,6 +22,7 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.managers import Manager, manager_shown_by
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.returned import ReturnedMember
@@ -76,7 +77,9 @@ async def diagnose_external_cluster(
         admission = known.admission if known else await admission_of(evidence, connection)
     if known is None:
         ports, own = tuple(ports_of(evidence.members)), config.credentials
-        report = await look_at_external_certificates(name, ports, own, evidence.now)
+        report = await look_at_external_certificates(
+            name, ports, own, evidence.now, config.installed
+        )
         known = replace(
             evidence,
             findings=report.findings,
@@ -98,6 +101,8 @@ async def diagnose_external_cluster(
         unseen_certificates=known.unseen_certificates,
         certificates_at=known.certificates_at,
         admission=admission,
+        installed=config.installed,
+        shown_manager=manager_shown_by_members(evidence.members),
         room=tuple(room_of(here)),
         consumers=consumers_in(THIS_MACHINE, files),
         probes=probes_in(THIS_MACHINE, files) if here else (),
@@ -123,6 +128,11 @@ async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) 
     from etcdpilot.workflows.deep_look import with_keys
 
     return await with_keys(evidence, connection)
+
+
+def manager_shown_by_members(members: Iterable[MemberEvidence]) -> Manager | None:
+    lines = (each.arguments.value for each in members if isinstance(each.arguments, Known))
+    return next(filter(None, (manager_shown_by(command_line_options(x)) for x in lines)), None)
 
 
 def is_denied(status: Known[MemberStatus] | Unknown) -> bool:

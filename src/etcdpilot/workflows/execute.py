@@ -29,6 +29,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.observing.clock import SystemClock
@@ -300,7 +301,7 @@ async def preview(path: Path, root: Path, change: Change) -> Plan:
 async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
     await require_allowed(context, change.command)
     plan = await change.plan(context)
-    return plan if context.wanted.has_hosts else without_hosts(plan)
+    return plan if context.wanted.has_hosts else without_hosts(plan, manager_of(context.installed))
 
 
 async def execute_external(

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
+from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import TlsProblem, Unavailable
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.external import FoundCluster, find_cluster
+from etcdpilot.observing.own_machine import find_own_etcds, members_at
 
 OPTIONS = {
     TlsProblem.WRONG_AUTHORITY: "Pass the CA certificate of this cluster with --cacert.",
@@ -21,7 +25,8 @@ OPTIONS = {
 
 
 def config_of(access: ClientAccess, password: str = "") -> ClientConfig:
-    """With the contents of the files. SpecError if one is missing or cannot be read."""
+    """With the contents of the files, and with the members on this machine. SpecError if a file is
+    missing or cannot be read."""
     if bool(access.cert) != bool(access.key):
         raise SpecError("--cert and --key must be used together.", remedy="Pass both, or neither.")
     credentials = None
@@ -33,7 +38,14 @@ def config_of(access: ClientAccess, password: str = "") -> ClientConfig:
             access.cacert,
             access.cert,
         )
-    return ClientConfig(access.endpoints, credentials, access.user or None, password)
+    config = ClientConfig(access.endpoints, credentials, access.user or None, password)
+    endpoints = [Endpoint.parse(url) for url in config.urls.values()]
+    return replace(config, installed=members_at(endpoints, find_own_etcds()))
+
+
+def installed_for(config: ClientConfig) -> tuple[InstalledMember, ...]:
+    """The members whose machines can be read."""
+    return config.installed
 
 
 def read_pem(path: str, *, is_key: bool = False) -> bytes:
@@ -66,7 +78,9 @@ async def open_endpoints(config: ClientConfig) -> AsyncIterator[ClusterConnectio
     except Unavailable as error:
         from etcdpilot.workflows.expiry import name_expiry
 
-        if not await name_expiry(error, connection) and (instead := option_for(error)):
+        if not await name_expiry(error, connection, config.installed) and (
+            instead := option_for(error)
+        ):
             error.what, error.advice = f"Could not connect to {error.endpoint}.", Remedy(instead)
         raise
     finally:

@@ -17,6 +17,7 @@ from etcdpilot.model.errors import EtcdpilotError, Problem
 from etcdpilot.model.spec.bootstrap import with_settled
 from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, Discovery
 from etcdpilot.model.spec.interfaces import unread, with_addresses
+from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState, StateFolder, state_home
@@ -57,6 +58,9 @@ class ClusterContext:
     external_identity: Identity | None = None  # as its members report it
     automatic: bool = False  # the change was started by `upkeep run`
     left_hosts_asked: bool = False  # whether they are back, which is asked once
+    installed: tuple[
+        InstalledMember, ...
+    ] = ()  # members of an external cluster, where they are seen
 
     @property
     def identity(self) -> Identity:
@@ -156,13 +160,16 @@ async def open_external(
             hosts_of(wanted),
             connection,
             external_identity=Identity(wanted.name, "", known, ids, formed=True),
+            installed=config.installed,
         )
         try:
             yield context
         except EtcdpilotError as error:
             # Only a cluster file says where to look for the latest backup.
             newest = None if name else context.state.read(LAST_BACKUP)
-            error.advice = for_external_cluster(error.advice, newest.where if newest else "")
+            error.advice = for_external_cluster(
+                error.advice, manager_of(config.installed), newest.where if newest else ""
+            )
             raise
 
 

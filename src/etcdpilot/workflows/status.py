@@ -174,7 +174,7 @@ async def status_of_external_cluster(config: ClientConfig, name: str = "") -> St
 
     async with open_members(config) as (found, connection):
         status = await look_at_status(found.roster, connection, NOTHING_RECORDED)
-    worst = worst_at_a_glance(status, datetime.now(UTC), managed=False)
+    worst = worst_at_a_glance(status, datetime.now(UTC), managed=False, installed=config.installed)
     return replace(status, name=name or status.name, worst=worst)
 
 

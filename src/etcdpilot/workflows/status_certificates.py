@@ -50,8 +50,8 @@ async def with_external_certificates(status: Status, config: ClientConfig) -> St
     endpoints, now = [Endpoint.parse(url) for url in config.urls.values()], datetime.now(UTC)
     if not any(each.secure for each in endpoints):
         return status
-    here = certificates_here(endpoints, config.credentials)
-    files = (*here.files, *here.of_consumers)
+    machines = certificates_here(config.installed, config.credentials)
+    files = [file for here in machines for file in (*here.files, *here.of_consumers)]
     if not (any_runs_out(files, now) or members_give_cause(status, now + SOON)):
         return status
     from etcdpilot.observing.external_certificates import look_at_external_certificates
@@ -63,7 +63,9 @@ async def with_external_certificates(status: Status, config: ClientConfig) -> St
         for purpose, urls in ((Purpose.SERVER, row.client_urls), (Purpose.PEER, row.peer_urls))
         for port in port_at(row.name, purpose, urls)
     ]
-    report = await look_at_external_certificates(status.name, ports, config.credentials, now)
+    report = await look_at_external_certificates(
+        status.name, ports, config.credentials, now, config.installed
+    )
     return with_worst(status, report.findings)
 
 

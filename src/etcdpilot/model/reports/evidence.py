@@ -13,6 +13,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
+from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.standing import Port, Signs
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
@@ -29,6 +30,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
     from etcdpilot.model.reports.status import Backups
+    from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import HostObservation
@@ -245,6 +247,19 @@ class ClusterEvidence:
     admission: ClientAdmission = UNKNOWN_ADMISSION
     contents: Known[Contents] | Unknown = NOT_ASKED  # only `doctor --deep` reads all keys
     write: Proof | None = None  # and tests a write
+    installed: tuple[
+        InstalledMember, ...
+    ] = ()  # members on machines that were read, without a file
+    shown_manager: Manager | None = None  # what the command lines of members point to
+
+    @property
+    def manager(self) -> Manager:
+        return self.manager_of("")
+
+    def manager_of(self, member: str) -> Manager:
+        if self.shown_manager and not self.installed:
+            return self.shown_manager
+        return manager_of(self.installed, member)
 
     @property
     def auth_enabled(self) -> bool | None:

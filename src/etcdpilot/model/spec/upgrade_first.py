@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Part, Remedy, Word
+from etcdpilot.model.advice import Advice, Command, Remedy, Word
 from etcdpilot.model.etcd.releases import OLDEST_LINE, OLDEST_TO_UPGRADE, lines_up_to
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
@@ -64,29 +64,17 @@ class UpgradeFirst:
         """The advice, with these steps in place of each command that adds a member."""
         if not any(map(adds_member, Remedy(advice).commands)):
             return advice
-        return Remedy(*map(self._corrected_line, Remedy(advice).lines()), UPGRADE_FIRST)
+        return Remedy(Remedy(advice).expanding(self._steps_for), UPGRADE_FIRST)
 
-    def _corrected_line(self, line: tuple[Part, ...]) -> Remedy:
-        for place, part in enumerate(line):
-            if isinstance(part, Command) and adds_member(part):
-                name = part.arguments[:1]
-                steps = self.steps(name, name if part.verb == "member replace" else ())
-                before, after = trimmed(line[:place]), trimmed(line[place + 1 :])
-                return Remedy(before, steps, self._corrected_line(after))
-        return Remedy(line)
+    def _steps_for(self, command: Command) -> Remedy | None:
+        if not adds_member(command):
+            return None
+        name = command.arguments[:1]
+        return self.steps(name, name if command.verb == "member replace" else ())
 
 
 def adds_member(command: Command) -> bool:
     return command.verb in ("member add", "member replace") and not command.final
-
-
-def trimmed(parts: tuple[Part, ...]) -> tuple[Part, ...]:
-    """A piece of a line, without the spaces and the full stop that stood next to a command."""
-    if parts and isinstance(parts[0], str):
-        parts = (parts[0].lstrip(". "), *parts[1:])
-    if parts and isinstance(parts[-1], str):
-        parts = (*parts[:-1], parts[-1].rstrip())
-    return tuple(filter(None, parts))
 
 
 def workable(advice: Advice, first: UpgradeFirst | None) -> Advice:

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.spec.managers import PLAIN, Manager
 
 # What does the same for an external cluster.
 INSTEAD = {
-    Command("up"): Command.shell("systemctl start etcd", remark="# on their hosts"),
     Command("apply"): Command("member promote"),
     Command("recover quorum"): Command.shell(
         "etcdutl snapshot restore SNAPSHOT", remark="# on the hosts of a new cluster"
@@ -18,15 +18,19 @@ INSTEAD = {
 }
 
 
-def without_hosts(plan: Plan) -> Plan:
-    refusals = (replace(each, remedy=for_external_cluster(each.remedy)) for each in plan.refusals)
+def without_hosts(plan: Plan, manager: Manager = PLAIN) -> Plan:
+    refusals = (
+        replace(each, remedy=for_external_cluster(each.remedy, manager)) for each in plan.refusals
+    )
     return replace(plan, refusals=tuple(refusals))
 
 
-def for_external_cluster(remedy: Advice, latest: str = "") -> Remedy:
+def for_external_cluster(remedy: Advice, manager: Manager = PLAIN, latest: str = "") -> Remedy:
     """The same advice, with commands for external clusters. `latest`: the URL of that backup."""
 
     def instead(command: Command) -> Command:
+        if command == Command("up"):
+            return replace(manager.start, remark="# on their hosts")
         if command.verb == "ctl":
             return Command.shell("etcdctl {}", command.arguments[1:])
         if latest and command.words[:3] == ("backup", "show", "latest"):
@@ -34,4 +38,4 @@ def for_external_cluster(remedy: Advice, latest: str = "") -> Remedy:
             return Command("backup show {}", path, selects=False).plus("{}", command.words[3:])
         return INSTEAD.get(command, command)
 
-    return Remedy(remedy).replacing(instead)
+    return Remedy(manager.corrected(remedy)).replacing(instead)

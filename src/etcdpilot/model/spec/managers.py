@@ -1,0 +1,398 @@
+"""What manages an etcd that etcdpilot has not built: a plain systemd unit, kubeadm, k3s, RKE2 or
+k0s.
+
+Rules and planners advise the commands of etcdpilot. `Manager.corrected` puts the steps of the
+manager in their place, so that none of them asks which manager it is.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import ClassVar
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, Word
+
+MANIFESTS = "/etc/kubernetes/manifests"
+BACKUP_FIRST = Remedy(
+    "Save what is left, if a member still answers:", Command("backup save before-recovery.db")
+)
+ONE_BY_ONE = "Do this on one host after the other, the leader last. Before each, check that all members are healthy:"
+# etcdutl marks the bumped revisions as compacted, so that the caches of Kubernetes list again.
+RESTORE = Command.shell(
+    "etcdutl snapshot restore SNAPSHOT --data-dir DIR --name NAME --initial-advertise-peer-urls PEER-URL "
+    "--initial-cluster MEMBERS --bump-revision 1000000000 --mark-compacted"
+)
+RESTORE_VALUES = (
+    "DIR, NAME and PEER-URL are those of that member. MEMBERS is NAME=PEER-URL of every member that is "
+    "restored, with commas."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Manager:
+    """A plain systemd unit. This is also assumed if the hosts are not known."""
+
+    unit: str = "etcd"
+
+    @property
+    def name(self) -> str:
+        return "systemd"
+
+    @property
+    def elsewhere(self) -> Manager:
+        """As it is likely to be on the other hosts."""
+        return self
+
+    @property
+    def owns_members(self) -> bool:
+        """Whether members must join through it. A learner that was added by hand blocks that."""
+        return False
+
+    @property
+    def serves_only_its_node(self) -> bool:
+        """Whether its members accept clients only on the loopback address, by design."""
+        return False
+
+    @property
+    def start(self) -> Command:
+        return Command.shell("systemctl start {}", self.unit)
+
+    @property
+    def stop(self) -> Command:
+        return Command.shell("systemctl stop {}", self.unit)
+
+    @property
+    def restart(self) -> Remedy:
+        return Remedy(Command.shell("systemctl restart {}", self.unit))
+
+    @property
+    def upgrade(self) -> Remedy:
+        return Remedy(
+            "Take a backup:",
+            Command("backup save before-upgrade.db"),
+            "Then replace etcd's binaries, and restart it:",
+            self.rolling_restart,
+        )
+
+    @property
+    def renewal(self) -> Remedy:
+        """Empty if it is not known who has issued the certificates."""
+        return Remedy()
+
+    @property
+    def joining(self) -> Remedy:
+        return Remedy(Command("member add NAME HOST"))
+
+    def leaving(self, member: Word) -> Remedy:
+        return Remedy(Command("member remove {}", member))
+
+    def replacement(self, member: Word) -> Remedy:
+        return Remedy(self.leaving(member), self.joining)
+
+    @property
+    def rolling_restart(self) -> Remedy:
+        return Remedy(self.restart, ONE_BY_ONE, Command("status"))
+
+    @property
+    def restoring(self) -> Remedy:
+        return Remedy(
+            "Stop etcd on every host:",
+            self.stop,
+            "On each, rename the data directory, and restore the same snapshot:",
+            RESTORE,
+            RESTORE_VALUES,
+            "Give the new directory the owner of the old one. Then, on every host:",
+            self.start,
+        )
+
+    @property
+    def recovery(self) -> Remedy:
+        """If the quorum is lost for good."""
+        return Remedy(BACKUP_FIRST, self.restoring)
+
+    def steps_for(self, command: Command) -> Remedy | None:
+        """What takes the place of a command of etcdpilot. None if it works as it is."""
+        if not self.owns_members:
+            return None
+        if command.verb == "member replace" and command.arguments:
+            return self.replacement(command.arguments[0])
+        if command.verb == "member add":
+            return self.joining
+        return {"recover quorum": self.recovery, "upgrade": self.upgrade}.get(command.verb)
+
+    def corrected(self, advice: Advice) -> Advice:
+        return Remedy(advice).expanding(self.steps_for) if self.owns_members else advice
+
+
+@dataclass(frozen=True, slots=True)
+class Kubeadm(Manager):
+    """A static pod. `is_stacked`: on a control plane node, and not on a host that has only etcd.
+    `parked`: where its manifest is if it was moved away, or LOST if that is not known."""
+
+    LOST: ClassVar[str] = "?"
+
+    unit: str = "kubelet"
+    is_stacked: bool = True
+    parked: str = ""
+
+    @property
+    def name(self) -> str:
+        return "kubeadm"
+
+    @property
+    def elsewhere(self) -> Manager:
+        return Kubeadm(is_stacked=self.is_stacked)
+
+    @property
+    def owns_members(self) -> bool:
+        return self.is_stacked
+
+    @property
+    def start(self) -> Command:
+        if self.parked:
+            place = Placeholder("MOVED-MANIFEST") if self.parked == self.LOST else self.parked
+            return Command.shell("mv {} {}/etcd.yaml", place, MANIFESTS)
+        return Command.shell("systemctl start {}", self.unit)
+
+    @property
+    def stop(self) -> Command:
+        return Command.shell("mv {}/etcd.yaml /etc/kubernetes/", MANIFESTS)
+
+    @property
+    def restart(self) -> Remedy:
+        return Remedy(
+            self.stop,
+            "Wait until the kubelet has ended etcd, which takes up to a minute. Then:",
+            Command.shell("mv /etc/kubernetes/etcd.yaml {}/", MANIFESTS),
+        )
+
+    @property
+    def upgrade(self) -> Remedy:
+        return Remedy(
+            "kubeadm upgrades etcd together with Kubernetes. On a control plane node:",
+            Command.shell("kubeadm upgrade plan"),
+        )
+
+    @property
+    def renewal(self) -> Remedy:
+        names = ("etcd-server", "etcd-peer", "etcd-healthcheck-client", "apiserver-etcd-client")
+        return Remedy(
+            "Run this as root on each node. No restart is needed:",
+            *(Command.shell("kubeadm certs renew {}", each) for each in names),
+        )
+
+    @property
+    def joining(self) -> Remedy:
+        return Remedy(
+            "On a control plane node that works, print the certificate key and the command to join:",
+            Command.shell("kubeadm init phase upload-certs --upload-certs"),
+            Command.shell("kubeadm token create --print-join-command"),
+            "Run that command on the new node, with two more options:",
+            Command.shell("kubeadm join … --control-plane --certificate-key KEY"),
+        )
+
+    def leaving(self, member: Word) -> Remedy:
+        return Remedy(
+            Command("member remove {}", member),
+            Command.shell("kubectl delete node {}", member),
+            "If the same machine joins again, copy its data directory first. Then reset it: "
+            + Command.shell("kubeadm reset"),
+        )
+
+    @property
+    def restoring(self) -> Remedy:
+        return Remedy(
+            "Stop etcd and kube-apiserver on every control plane node, and wait until they have ended:",
+            Command.shell(
+                "mv {}/etcd.yaml {}/kube-apiserver.yaml /etc/kubernetes/", *[MANIFESTS] * 2
+            ),
+            "On each, rename the data directory, and restore the same snapshot. etcdutl is in etcd's release archive:",
+            RESTORE,
+            f"{RESTORE_VALUES} The values are in etcd.yaml. Then, on every node:",
+            Command.shell(
+                "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/kube-apiserver.yaml {}/", MANIFESTS
+            ),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class K3s(Manager):
+    """etcd runs inside the process of k3s."""
+
+    unit: str = "k3s"
+    data: str = ""  # its --data-dir, unless that is the usual one
+
+    @property
+    def name(self) -> str:
+        return "k3s"
+
+    @property
+    def program(self) -> str:
+        return self.name.lower()
+
+    @property
+    def join_port(self) -> int:
+        return 6443
+
+    @property
+    def has_pod(self) -> bool:
+        return False
+
+    @property
+    def owns_members(self) -> bool:
+        return True
+
+    @property
+    def upgrade(self) -> Remedy:
+        return Remedy(f"etcd is part of {self.name}. Upgrade that, one server after the other.")
+
+    @property
+    def renewal(self) -> Remedy:
+        return Remedy(
+            f"{self.name} renews certificates when it starts, if they have expired or will soon. On one server "
+            "after the other:",
+            self.restart,
+        )
+
+    @property
+    def joining(self) -> Remedy:
+        return Remedy(
+            f"Install {self.name} on the new server. In its /etc/rancher/{self.program}/config.yaml, write "
+            f"`server: https://SERVER:{self.join_port}` and the `token` of the cluster. Then:",
+            self.start,
+        )
+
+    def leaving(self, member: Word) -> Remedy:
+        """A member has the name of its node, and eight hex digits."""
+        node = re.sub(r"-[0-9a-f]{8}$", "", member) if isinstance(member, str) else member
+        return Remedy(
+            Command.shell("kubectl delete node {}", node),
+            f"{self.name} then removes the member. If the same machine joins again, stop {self.name} there, and "
+            f"rename {self.database}.",
+        )
+
+    @property
+    def database(self) -> str:
+        return f"{self.data or f'/var/lib/rancher/{self.program}'}/server/db"
+
+    def reset(self, command: Command) -> Remedy:
+        return Remedy(
+            f"Stop {self.name} on every server:",
+            self.stop,
+            "On the one with the newest data, copy the data directory. Then make it the only member, and start it:",
+            command.option("--data-dir", self.data),
+            self.start,
+            f"On the other servers, rename {self.database}, and start {self.name}. They join again.",
+        )
+
+    @property
+    def restoring(self) -> Remedy:
+        template = Command.shell("{} server --cluster-reset", self.program)
+        return self.reset(template.plus("--cluster-reset-restore-path SNAPSHOT"))
+
+    @property
+    def recovery(self) -> Remedy:
+        reset = Command.shell("{} server --cluster-reset", self.program)
+        return Remedy(BACKUP_FIRST, self.reset(reset))
+
+
+@dataclass(frozen=True, slots=True)
+class Rke2(K3s):
+    """The same files as k3s, but etcd is a static pod. It runs on when the service stops."""
+
+    unit: str = "rke2-server"
+
+    @property
+    def name(self) -> str:
+        return "RKE2"
+
+    @property
+    def join_port(self) -> int:
+        return 9345
+
+    @property
+    def has_pod(self) -> bool:
+        return True
+
+    @property
+    def stop(self) -> Command:
+        return Command.shell("rke2-killall.sh")
+
+    @property
+    def restart(self) -> Remedy:
+        return Remedy(self.stop, self.start)
+
+    @property
+    def renewal(self) -> Remedy:
+        return Remedy(
+            "RKE2 renews certificates when it starts, if they have expired or will soon. On one server after "
+            "the other:",
+            Command.shell("systemctl restart {}", self.unit),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class K0s(Manager):
+    """etcd is a child of the controller."""
+
+    unit: str = "k0scontroller"
+
+    @property
+    def name(self) -> str:
+        return "k0s"
+
+    @property
+    def owns_members(self) -> bool:
+        return True
+
+    @property
+    def serves_only_its_node(self) -> bool:
+        return True
+
+    @property
+    def upgrade(self) -> Remedy:
+        return Remedy("etcd is part of k0s. Upgrade that, one controller after the other.")
+
+    @property
+    def renewal(self) -> Remedy:
+        return Remedy(
+            "k0s issues its certificates again when it starts. On one controller after the other:",
+            self.restart,
+        )
+
+    @property
+    def joining(self) -> Remedy:
+        return Remedy(
+            "On a controller that works:",
+            Command.shell("k0s token create --role=controller > token"),
+            "Copy that file and k0s.yaml to the new controller. There:",
+            Command.shell("k0s install controller --token-file TOKEN-FILE --config CONFIG-FILE"),
+            Command.shell("k0s start"),
+        )
+
+    def leaving(self, member: Word) -> Remedy:
+        return Remedy(
+            Command("member remove {}", member),
+            "If the same machine joins again, stop k0s there, and copy its data directory. Then reset it: "
+            + Command.shell("k0s reset"),
+        )
+
+
+PLAIN = Manager()
+# Paths in the command line of a member that only one manager writes.
+SIGNS: tuple[tuple[str, str, Manager], ...] = (
+    ("config-file", "/var/lib/rancher/rke2/", Rke2()),
+    ("cert-file", "/var/lib/k0s/", K0s()),
+)
+
+
+def manager_shown_by(options: Mapping[str, str]) -> Manager | None:
+    """From the command line of a member, without its host. Tutorials copy the paths of kubeadm, but
+    not its port for metrics."""
+    for option, start, manager in SIGNS:
+        if options.get(option, "").startswith(start):
+            return manager
+    is_kubeadm = options.get("cert-file") == "/etc/kubernetes/pki/etcd/server.crt"
+    return Kubeadm() if is_kubeadm and "listen-metrics-urls" in options else None

@@ -1,0 +1,97 @@
+"""A member of etcd that something else has installed on a machine, as the files there describe
+it. It need not run."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable, Mapping
+from dataclasses import field
+from typing import Protocol
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, ShellSyntax
+from etcdpilot.model.spec.managers import PLAIN, Manager
+
+THIS_MACHINE = "this machine"
+
+
+class MachineAccess(Protocol):
+    """This machine, or a host over SSH."""
+
+    name: str
+    is_remote: bool
+
+    def expect(self, paths: Iterable[str]) -> None:
+        """These will be read, so a host sends them at once. Folders end with a slash."""
+
+    def read(self, path: str) -> bytes:
+        """OSError unless it is a regular file that can be read."""
+
+    def names(self, folder: str) -> frozenset[str]:
+        """Empty if it cannot be listed."""
+
+    def unit_files(self) -> Iterable[str]:
+        """The files and drop-ins of systemd's services, at least of those that may start etcd. Of
+        two with one name, the one that counts comes first."""
+
+    async def run(self, doing: str, script: str, *arguments: str) -> bytes:
+        """The output of a shell script that changes nothing. Raises HostFailed."""
+
+
+@dataclass(frozen=True, slots=True)
+class LogSource:
+    """The journal of a `unit`, the `file` to which the unit sends its output, or the files in the
+    folders that the pattern `pods` matches."""
+
+    unit: str = ""
+    pods: str = ""
+    file: str = ""
+
+    @property
+    def command(self) -> Command:
+        if self.file:
+            return Command.shell("tail -n 50 {}", self.file)
+        if self.pods:
+            return Command.shell("tail -n 50 {}", ShellSyntax(f"{self.pods}/*.log"))
+        return Command.shell("journalctl -u {} -n 50", self.unit)
+
+
+@dataclass(frozen=True, slots=True)
+class InstalledMember:
+    """Its paths are those of its machine."""
+
+    where: str  # its unit, or the file that has its options
+    options: Mapping[str, str]
+    manager: Manager
+    log: LogSource
+    machine: MachineAccess
+    variables: Mapping[str, str] = field(default_factory=dict)  # of etcdctl
+    is_hidden: bool = False  # only root can read its options
+    obstacle: str = ""  # why nothing starts it, if the files show that
+    user: str = ""  # of its service; empty for root
+    program: str = ""  # the first word of its unit's command
+    directory: str = "/"  # in which it runs
+
+    @property
+    def name(self) -> str:
+        return self.options.get("name", "default")
+
+    @property
+    def data(self) -> str:
+        return posixpath.join(self.directory, self.options.get("data-dir") or f"{self.name}.etcd")
+
+    def path(self, option: str) -> str:
+        """A file that it is started with; empty if there is none."""
+        name = self.options.get(option, "")
+        return name and posixpath.join(self.directory, name)
+
+    def urls(self, option: str) -> tuple[str, ...]:
+        return tuple(filter(None, map(str.strip, self.options.get(option, "").split(","))))
+
+
+def manager_of(installed: Iterable[InstalledMember], member: str = "") -> Manager:
+    """That of this member. For another one, that of its cluster, without what concerns one host."""
+    found = sorted(installed, key=lambda each: each.name != member)
+    if not found:
+        return PLAIN
+    return found[0].manager if found[0].name == member else found[0].manager.elsewhere
