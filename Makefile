@@ -21,9 +21,10 @@ down: $(STAMP)          ## stop this cluster; its data stays
 # With `--dist loadfile`, one process runs all tests of a file, because they may share a cluster. `--no-loadscope-reorder` keeps
 # the alphabetical order, in which the long files of tests/local come before the short ones of tests/unit.
 PYTEST := $(BIN)/python -m pytest -q --dist loadfile --no-loadscope-reorder
+WITHOUT_HOSTS := --ignore tests/hosts --ignore tests/kubernetes
 
 test: $(STAMP)          ## test the most important things within 5 minutes; needs no root
-	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 -m quick --ignore tests/hosts
+	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 -m quick $(WITHOUT_HOSTS)
 
 test-unit: $(STAMP)     ## test without etcd, within a minute
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 tests/unit tests/scenarios
@@ -31,7 +32,7 @@ test-unit: $(STAMP)     ## test without etcd, within a minute
 # Tests with real members often wait, so three files at a time keep two processors busy.
 # Tests on hosts run separately, because a thread that has entered the network of a host stays in it.
 test-all: $(STAMP) lab  ## run all tests, as root also those on real hosts; takes half an hour
-	@$(PYTEST) -n 3 --ignore tests/hosts && \
+	@$(PYTEST) -n 3 $(WITHOUT_HOSTS) && \
 	$(PYTEST) -n 3 tests/hosts
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
@@ -56,7 +57,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
-FAULTS := faults-tests faults-tests-hosts faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
+FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
 SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
@@ -64,10 +65,13 @@ SHARE  ?= 1/1
 faults: $(FAULTS)       ## run the long tests: each change with each fault, and random sequences; takes hours
 
 faults-tests: $(STAMP) lab
-	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 --ignore tests/hosts
+	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 $(WITHOUT_HOSTS)
 
 faults-tests-hosts: $(STAMP) lab
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 tests/hosts
+
+faults-kubernetes: $(STAMP) lab
+	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q tests/kubernetes
 
 faults-changes: $(STAMP) lab
 	@$(BIN)/python lab/faults --seed $(SEED) --share $(SHARE)

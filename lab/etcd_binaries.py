@@ -40,6 +40,9 @@ PROGRAMS = ("etcd", "etcdctl", "etcdutl")
 PACKAGED = {"3.4.23": "bookworm", "3.5.16": "trixie", "3.5.30": "forky"}
 BUILT = ("3.5.35", "3.6.16", "3.7.3")
 WHEEL = "3.5.1"
+KUBERNETES = "1.34.3"
+KUBERNETES_ON_NODES = ("kubeadm", "kubelet", "kubectl")
+KUBERNETES_IN_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy")
 
 # Debian packages of other programs that tests need. They are unpacked into
 # `<cache>/tools/<package>/` and run with their own libraries.
@@ -51,7 +54,10 @@ TOOLS = {
 }
 # Tools that Debian does not have: their packages at conda-forge, and the programs from them.
 FROM_CONDA_FORGE = {
-    "kube-apiserver": ("kubernetes-server", ("kube-apiserver",)),
+    f"kubernetes-{KUBERNETES}": (
+        f"kubernetes-server={KUBERNETES} kubernetes-client={KUBERNETES}",
+        (*KUBERNETES_ON_NODES, *KUBERNETES_IN_PODS),
+    ),
     "coredns": ("coredns", ("coredns",)),
     "etcd-3.2": ("etcd=3.2.21", ("etcd", "etcdctl")),
     "etcd-3.3": ("etcd=3.3.15", ("etcd", "etcdctl")),
@@ -88,8 +94,8 @@ def ways() -> Iterator[tuple[str, Callable[[Path], None]]]:
 def ways_to_tools() -> Iterator[tuple[str, Callable[[Path], None]]]:
     for name, packages in TOOLS.items():
         yield name, partial(unpack, packages, "")
-    for name, (package, programs) in FROM_CONDA_FORGE.items():
-        yield name, partial(from_conda_forge, package, programs)
+    for name, (packages, programs) in FROM_CONDA_FORGE.items():
+        yield name, partial(from_conda_forge, packages, programs)
 
 
 def outcome(version: str, bring: Callable[[Path], None]) -> Outcome:
@@ -148,14 +154,14 @@ def from_modules(folder: Path, version: str) -> None:
     build(Version.parse(version), folder)
 
 
-def from_conda_forge(package: str, programs: tuple[str, ...], folder: Path) -> None:
-    """Copy only these programs, because their package may contain others."""
+def from_conda_forge(packages: str, programs: tuple[str, ...], folder: Path) -> None:
+    """Copy only these programs, because their packages may contain others."""
     if shutil.which("micromamba") is None:
         raise LabError("micromamba is not installed")
     with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
         where = ["--root-prefix", f"{scratch}/root", "--prefix", f"{scratch}/programs"]
         create = ["micromamba", "create", "--yes", "--quiet", *where]
-        run([*create, "--channel", "conda-forge", package], timeout=600)
+        run([*create, "--channel", "conda-forge", *packages.split()], timeout=600)
         for program in programs:
             shutil.copy2(f"{scratch}/programs/bin/{program}", folder)
 
@@ -188,6 +194,10 @@ def one_at_a_time() -> Iterator[None]:
         yield
 
 
+def kubernetes_folder() -> Path:
+    return cache_folder() / "tools" / f"kubernetes-{KUBERNETES}"
+
+
 def etcd_folder() -> Path:
     return cache_folder() / "etcd"
 
@@ -209,5 +219,5 @@ def command(arguments: list[str]) -> int:
         print(json.dumps({version: str(etcd_folder() / version) for version in there}, indent=1))
         return 0
     for each in fill(tools="--tools" in arguments or os.environ.get("ETCDPILOT_LAB_TOOLS") == "1"):
-        print(f"{each.name:<16}{each.folder or 'not available: ' + each.why}")
+        print(f"{each.name:<20}{each.folder or 'not available: ' + each.why}")
     return 0

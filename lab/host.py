@@ -137,10 +137,11 @@ class Host:
         return any(_command_of(pid) == command for pid in self._machine.processes())
 
     def pids(self, command: str) -> list[int]:
-        """The processes with this name on the host, with their PIDs on this machine."""
+        """The processes with this name on the host or in its containers, with their PIDs on this
+        machine."""
         leader = self._leader()
         space = Path(f"/proc/{leader}/ns/pid").readlink()
-        found = []
+        found = [pid for pid in self._machine.processes() if _command_of(pid) == command]
         for comm in Path("/proc").glob("[0-9]*/comm"):
             with suppress(OSError):
                 if (
@@ -148,7 +149,7 @@ class Host:
                     and (comm.parent / "ns/pid").readlink() == space
                 ):
                     found.append(int(comm.parent.name))
-        return found
+        return sorted(set(found))
 
     # Power
 

@@ -40,15 +40,23 @@ class Lab:
     # Start and stop
 
     @classmethod
-    def up(cls, count: int = 3, *, owner: int | None = None, purpose: str = "tests") -> Lab:
+    def up(
+        cls,
+        count: int = 3,
+        *,
+        owner: int | None = None,
+        purpose: str = "tests",
+        node_image: str = "",
+    ) -> Lab:
         """Start a lab with `count` booted hosts.
 
         `owner`: a PID, by default that of this process. If this process ends without `down`, the
-        next lab removes this one."""
+        next lab removes this one.
+        `node_image`: see `lab.kubernetes`."""
         if (reason := why_not()) is not None:
             raise LabError(reason)
         ledger.clear_leftovers()
-        lab = cls(ledger.new_run(ledger.Owner.of(owner or os.getpid()), purpose))
+        lab = cls(ledger.new_run(ledger.Owner.of(owner or os.getpid()), purpose, node_image))
         try:
             network.build_switch(lab.prefix)
             lab.clean(count)

@@ -45,12 +45,14 @@ class Run:
     """The record of one lab.
 
     `owner`: the lab can be removed when this process has ended.
-    `purpose`: "tests" or "terminal"."""
+    `purpose`: "tests" or "terminal".
+    `node_image`: the image of the hosts if they are nodes of Kubernetes, or else empty."""
 
     prefix: str
     owner: Owner
     purpose: str
     hosts: tuple[str, ...] = ()
+    node_image: str = ""
 
     @property
     def folder(self) -> Path:
@@ -63,9 +65,9 @@ def state_folder() -> Path:
     return Path(os.environ.get("ETCDPILOT_LAB_STATE") or "/var/lib/etcdpilot-lab")
 
 
-def new_run(owner: Owner, purpose: str) -> Run:
+def new_run(owner: Owner, purpose: str, node_image: str = "") -> Run:
     """Record a new lab, before it creates anything else."""
-    record = Run(f"lab-{secrets.token_hex(3)}", owner, purpose)
+    record = Run(f"lab-{secrets.token_hex(3)}", owner, purpose, node_image=node_image)
     record.folder.mkdir(parents=True, mode=0o700)
     save(record)
     return record
@@ -145,7 +147,8 @@ def _mounts_below(folder: Path) -> list[str]:
 def _read(folder: Path) -> Run:
     try:
         said = json.loads((folder / "run.json").read_text(encoding="utf-8"))
-        return Run(said["prefix"], Owner(**said["owner"]), said["purpose"], tuple(said["hosts"]))
+        owner, hosts = Owner(**said["owner"]), tuple(said["hosts"])
+        return Run(said["prefix"], owner, said["purpose"], hosts, said.get("node_image", ""))
     except (OSError, ValueError, KeyError):
         # The lab was interrupted before its owner was recorded, so it can be removed. But if the
         # directory changed in the last 5 s, another process may be about to write the record.

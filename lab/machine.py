@@ -30,6 +30,9 @@ from lab.network import Node
 # Here, etcdpilot stores the programs of etcd on a host, with a directory for each version.
 LIBRARY = "usr/local/lib/etcdpilot"
 
+# A node of Kubernetes has real directories here, because containers need overlay mounts.
+_NODE_DIRECTORIES = ("containerd", "kubelet")
+
 # Enters the control groups of the host, then becomes systemd-nspawn.
 _ENTER_AND_EXEC = 'while [ "$1" != -- ]; do echo $$ > "$1" || exit 1; shift; done; shift; exec "$@"'
 
@@ -83,7 +86,10 @@ class Machine:
         """Mount the root directory of the host, with the base image as the lower layer."""
         for name in ("upper", "work", "root"):
             (self.folder / name).mkdir(parents=True, exist_ok=True)
-        layers = f"lowerdir={base_folder()},upperdir={self.folder}/upper,workdir={self.folder}/work"
+        for name in _NODE_DIRECTORIES if self.record.node_image else ():
+            (self.folder / name).mkdir(exist_ok=True)
+        image = self.record.node_image or base_folder()
+        layers = f"lowerdir={image},upperdir={self.folder}/upper,workdir={self.folder}/work"
         run(["mount", "-t", "overlay", "overlay", "-o", layers, str(self.mount)])
 
     def freeze(self, place: Path) -> None:
@@ -137,7 +143,8 @@ class Machine:
         # If systemd-nspawn was killed, it leaves this directory behind, and the next one refuses to
         # delete it.
         shutil.rmtree(Path("/run/systemd/nspawn/propagate") / self.group, ignore_errors=True)
-        groups = map(str, cgroups.make_cgroup(self.group))
+        make = cgroups.make_node_cgroup if self.record.node_image else cgroups.make_cgroup
+        groups = map(str, make(self.group))
         with (self.folder / "console").open("ab") as console:
             self._supervisor = subprocess.Popen(
                 ["/bin/sh", "-c", _ENTER_AND_EXEC, "boot", *groups, "--", *self._nspawn()],
@@ -146,8 +153,9 @@ class Machine:
                 stderr=console,
                 start_new_session=True,
                 cwd="/",
-                # Without a filter for system calls, a boot takes a quarter less time.
-                env=os.environ | {"SYSTEMD_SECCOMP": "0"},
+                # Without a filter for system calls, a boot takes a quarter less time. Nodes keep
+                # the filter, because they run privileged containers.
+                env=os.environ | {"SYSTEMD_SECCOMP": "1" if self.record.node_image else "0"},
             )
 
     def power_cut(self) -> None:
@@ -214,7 +222,15 @@ class Machine:
             "--link-journal=no",
             "--console=pipe",
             *(f"--bind={outside}:{inside}" for outside, inside in disks(self.folder)),
+            *(self._node_options() if self.record.node_image else ()),
             "--boot",
+        ]
+
+    def _node_options(self) -> list[str]:
+        return [
+            "--capability=CAP_NET_ADMIN",
+            "--system-call-filter=@keyring bpf",  # for runc
+            *(f"--bind={self.folder / name}:/var/lib/{name}" for name in _NODE_DIRECTORIES),
         ]
 
 

@@ -1,4 +1,4 @@
-"""`lab/prepare`: installs packages with apt-get, then builds the base image."""
+"""`lab/prepare`: installs packages with apt-get, then builds the images of the hosts."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from pathlib import Path
 
 from lab.base import base_folder, build_base, cache_folder
 from lab.commands import LabError
+from lab.kubernetes import node_image
 from lab.readiness import TOOLS, browser, missing_tools, patroni, why_never
 
 POLICY = Path("/usr/sbin/policy-rc.d")
@@ -34,6 +35,7 @@ def prepare() -> int:
     except (LabError, OSError, subprocess.CalledProcessError) as problem:
         print(f"lab/prepare: {problem}", file=sys.stderr)
         return 1
+    _build_node_image()
     return 0
 
 
@@ -77,11 +79,28 @@ def _install_unless(there: str | None, what: str, *packages: str) -> None:
             print(f"lab/prepare: could not install {what}: {problem}", file=sys.stderr)
 
 
-def _build() -> None:
+@contextmanager
+def _one_builder() -> Iterator[None]:
+    """If two build at the same time, the second one finds the image of the first."""
     cache_folder().mkdir(parents=True, exist_ok=True)
     with (cache_folder() / ".lock").open("w") as lock:
-        # If this runs twice at the same time, the second one finds the image of the first.
         fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def _build_node_image() -> None:
+    """Few tests need it. If this fails, only print a warning."""
+    try:
+        with _one_builder():
+            if not node_image.node_folder().is_dir():
+                began = time.monotonic()
+                print(f"built {node_image.build()} in {time.monotonic() - began:.0f} s")
+    except (LabError, OSError, subprocess.SubprocessError) as problem:
+        print(f"lab/prepare: no nodes for Kubernetes: {problem}", file=sys.stderr)
+
+
+def _build() -> None:
+    with _one_builder():
         if base_folder().is_dir():
             return
         print("building the base image of the test hosts (only once, takes about a minute)")

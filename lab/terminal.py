@@ -17,6 +17,8 @@ from contextlib import suppress
 
 from lab import ledger
 from lab.commands import LabError
+from lab.kubernetes.cluster import Kubeadm
+from lab.kubernetes.node_image import node_folder, why_no_nodes
 from lab.laboratory import Lab
 from lab.readiness import why_not
 
@@ -24,14 +26,22 @@ _PURPOSE = "terminal"
 
 
 def up(arguments: Sequence[str]) -> int:
-    """lab/up [N]: boot N clean hosts (default: 3). Hosts of an earlier lab/up are reset."""
-    count = int(arguments[0]) if arguments else 3
+    """lab/up [--kubernetes] [N]: boot N clean hosts (default: 3). Hosts of an earlier lab/up are
+    reset. With --kubernetes, kubeadm builds a cluster on them."""
+    count = int(next((each for each in arguments if each != "--kubernetes"), 3))
+    kubernetes = "--kubernetes" in arguments
+    if kubernetes and (reason := why_no_nodes()) is not None:
+        raise LabError(reason)
+    node_image = str(node_folder()) if kubernetes else ""
     began = time.monotonic()
     ledger.clear_leftovers()
-    if (record := _record()) is not None:
+    if (record := _record()) is not None and record.node_image == node_image:
         Lab.existing(record).clean(count)
     else:
-        _up_anew(count)
+        down([])
+        _up_anew(count, node_image)
+    if kubernetes:
+        Kubeadm(_lab()).build(count)
     print(f"{count} hosts up in {time.monotonic() - began:.1f} s", file=sys.stderr)
     return show([])
 
@@ -98,14 +108,14 @@ def main(command: Callable[[Sequence[str]], int]) -> int:
         return 1
 
 
-def _up_anew(count: int) -> None:
+def _up_anew(count: int, node_image: str) -> None:
     sleep = shutil.which("sleep") or "/bin/sleep"
     nothing = subprocess.DEVNULL
     keeper = subprocess.Popen(
         [sleep, "infinity"], stdin=nothing, stdout=nothing, stderr=nothing, start_new_session=True
     )
     try:
-        Lab.up(count, owner=keeper.pid, purpose=_PURPOSE)
+        Lab.up(count, owner=keeper.pid, purpose=_PURPOSE, node_image=node_image)
     except BaseException:
         keeper.kill()
         raise

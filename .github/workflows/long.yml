@@ -15,6 +15,7 @@ jobs:
         part:
           - faults-tests
           - faults-tests-hosts
+          - faults-kubernetes
           - faults-changes SHARE=1/3
           - faults-changes SHARE=2/3
           - faults-changes SHARE=3/3

@@ -17,10 +17,10 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from etcdpilot.pki.keys import key_pem
 from etcdpilot.rendering.consumer_commands import CHECK_API_SERVER
 from lab import Lab
-from lab.base import cache_folder
+from lab.etcd_binaries import kubernetes_folder
 from lab.host import Host
 
-PROGRAM = cache_folder() / "tools" / "kube-apiserver" / "kube-apiserver"
+PROGRAM = kubernetes_folder() / "kube-apiserver"
 NO_API_SERVER = "needs kube-apiserver: run lab/binaries --tools"
 FOLDER = "/etc/kubernetes/api"
 # Without the other API groups and without admission plugins, it starts in half the time.

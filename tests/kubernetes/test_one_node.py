@@ -1,0 +1,88 @@
+"""etcdpilot on a kubeadm cluster with one node."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from lab.kubernetes.cluster import PATIENCE, Kubeadm
+from lab.kubernetes.machine_settings import changed_since
+from lab.probes import until
+from tests.kubernetes.nodes import expire, follow, output_on, problems_on
+
+
+@pytest.fixture(scope="module")
+def cluster(settings_before: dict[str, str]) -> Iterator[Kubeadm]:
+    with Kubeadm.up() as built:
+        yield built
+
+
+@pytest.mark.parametrize("words", ["doctor", "doctor --deep"])
+def test_a_healthy_cluster_has_no_problem(cluster: Kubeadm, words: str) -> None:
+    assert problems_on(cluster.first, words) == []
+
+
+def test_every_kind_of_object_is_decoded_as_the_api_server_does(cluster: Kubeadm) -> None:
+    resources = cluster.kubectl("api-resources --verbs=watch -o name").split()
+    listed = cluster.kubectl(f"get {','.join(resources)} -A -o json --show-managed-fields")
+    served = {
+        each["metadata"]["uid"]: each
+        for each in json.loads(listed)["items"]
+        if each["apiVersion"] != "events.k8s.io/v1"
+    }
+    stored = output_on(cluster.first, "kv get --prefix --secrets /registry/")["kvs"]
+
+    compared = set()
+    for each in stored:
+        decoded = each["kubernetes"]
+        assert decoded["whole"] and '"#' not in json.dumps(decoded["object"]), each["key_text"]
+        # The API server takes this field from etcd's revision.
+        metadata = decoded["object"]["metadata"] | {"resourceVersion": str(each["mod_revision"])}
+        original = served.get(metadata.get("uid"))
+        if original and original["metadata"]["resourceVersion"] == metadata["resourceVersion"]:
+            assert decoded["object"] | {"metadata": metadata} == original
+            compared.add(decoded["kind"])
+    kinds = {each["kind"] for each in served.values()}
+    assert kinds <= {each["kubernetes"]["kind"] for each in stored}
+    # These change all the time, so that the two lists may have different versions of them.
+    assert kinds - compared <= {"Lease", "Node", "Deployment", "ReplicaSet", "DaemonSet"}
+    assert {"Pod", "Secret", "FlowSchema", "ServiceCIDR", "CertificateSigningRequest"} <= compared
+
+
+def test_an_expired_certificate_of_the_api_server_is_found_and_renewed(cluster: Kubeadm) -> None:
+    node = cluster.first
+    expire(node, "apiserver-etcd-client.crt")
+    assert node.kill("kube-apiserver") == 1  # its connections would outlast the certificate
+    log = "grep -qs 'expired' /var/log/pods/kube-system_etcd-*/etcd/*.log"
+    until(lambda: node.run(log, check=False).returncode == 0, PATIENCE, what="etcd's refusal")
+
+    first, *_ = problems_on(node)
+    assert first["severity"] == "critical" and "apiserver-etcd-client.crt" in json.dumps(first)
+    follow(node, first)
+
+    cluster.wait_for_api()
+    assert problems_on(node) == []
+
+
+def test_expired_certificates_of_etcd_are_found_and_renewed(cluster: Kubeadm) -> None:
+    node = cluster.first
+    files = ("etcd/server.crt", "etcd/peer.crt", "etcd/healthcheck-client.crt")
+    expire(node, *files, "apiserver-etcd-client.crt")
+    assert node.kill("kube-apiserver") == 1
+
+    first, *_ = problems_on(node)
+    assert first["severity"] == "critical" and all(file in json.dumps(first) for file in files)
+    follow(node, first)
+
+    cluster.wait_for_api()
+    assert problems_on(node) == []
+
+
+def test_kubernetes_changes_nothing_on_this_machine(
+    cluster: Kubeadm, settings_before: dict[str, str]
+) -> None:
+    cluster.wait_for("-n kube-system rollout status daemonset/kube-proxy --timeout=10s")
+    assert {"/proc/sys/vm/overcommit_memory", "/proc/sys/kernel/panic"} <= settings_before.keys()
+    assert changed_since(settings_before) == {}
