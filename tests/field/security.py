@@ -54,7 +54,7 @@ async def https_without_member_update(cluster: Cluster) -> Asking:
 
 @reported(
     "https://github.com/opsnull/follow-me-install-kubernetes-cluster/issues/166",
-    Cause(("TLS-010",), r"(another|unknown|different) (CA|authority)", member="node3"),
+    Cause(("TLS-010", "TLS-020"), r"(another|unknown|different) (CA|authority)", member="node3"),
 )
 async def member_has_another_ca(cluster: Cluster) -> Asking:
     """The certificates of one member were made with a CA that the others do not know."""

@@ -34,12 +34,14 @@ from etcdpilot.model.reports.contents import Contents, Undecodable
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health import Proof
+from etcdpilot.model.reports.peers import OpenConnections, PeerListener, Signer
 from etcdpilot.model.reports.status import Backups, MissingSchedule
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.model.state.standing import Port
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing import consumers
@@ -96,6 +98,26 @@ def alone(number: int) -> Any:
     """A member that runs without a majority."""
     return member(number, read=NO_LEADER, status={"leader": 0}, metrics={"connected": ()})
 
+
+def apart(number: int, **listener: Any) -> Any:
+    """A member without a leader and without connections, and what its peer port shows."""
+    others = tuple((str(each), False) for each in (1, 2, 3) if each != number)
+    peer = replace(PeerListener(entry(number).peer_urls[0], Port.RESPONDS), **listener)
+    return member(
+        number, read=NO_LEADER, status={"leader": 0}, metrics={"connected": others}, peer=peer
+    )
+
+
+def signed_by(*key_ids: str) -> list[Any]:
+    return [
+        member(number, peer=PeerListener("https://peer", Port.RESPONDS, signer=Signer(CA, key_id)))
+        for number, key_id in enumerate(key_ids, 1)
+    ]
+
+
+CA = (("CN", "etcd-ca"),)
+MUTE = Unknown("no answer within 2 s", kind=NoAnswer.HANGING)
+WITHOUT_SAN = Finding("TLS-003", Severity.ERROR, "m3", "No SAN.", "", "Add it.", isolates=("m3",))
 
 # For each fault: the evidence, and the code and the place of the finding that must come first.
 FAULTS: dict[str, Fault] = {
@@ -177,6 +199,41 @@ FAULTS: dict[str, Fault] = {
         cluster_evidence(cut_off(2, number=1), cut_off(1, number=2)),
         "CLU-011",
         "m1",
+    ),
+    "a firewall between all members": (
+        cluster_evidence(*(apart(number, port=Port.REFUSES) for number in (1, 2, 3))),
+        "CLU-011",
+        "cluster",
+    ),
+    "members were restarted with another scheme": (
+        cluster_evidence(*(apart(number, has_other_scheme=True) for number in (1, 2, 3))),
+        "CLU-050",
+        "m1, m2 and m3",
+    ),
+    "a member has certificates of another CA": (
+        cluster_evidence(*signed_by("aa", "aa"), apart(3, signer=Signer(CA, "bb"))),
+        "TLS-020",
+        "m3",
+    ),
+    "a peer certificate lacks the address": (
+        cluster_evidence(apart(3), findings=(WITHOUT_SAN,)),
+        "TLS-003",
+        "m3",
+    ),
+    "a client has used up the connections": (
+        cluster_evidence(
+            replace(
+                dead(2, MUTE), accepts=True, connections=OpenConnections(900, 1024, "::1", 880)
+            ),
+            reached=True,
+        ),
+        "HOST-002",
+        "m2",
+    ),
+    "a role lacks a prefix": (
+        cluster_evidence(member(2, metrics={"denied": (("Range", 20),)})),
+        "AUTH-006",
+        "cluster",
     ),
     "a member advertises localhost": (
         cluster_evidence(member(2, entry=entry(2, client_urls=("http://localhost:2379",)))),
@@ -616,6 +673,28 @@ def test_a_healthy_cluster_has_no_findings() -> None:
         deep,
     )
     assert tuple(gaps(cluster_evidence(**managed(2)))) == (deep,)
+
+
+def test_members_that_work_with_certificates_of_two_cas_are_not_reported() -> None:
+    assert diagnose(cluster_evidence(*signed_by("aa", "aa", "bb"))) == ()
+
+
+def test_a_certificate_is_not_the_cause_if_too_few_members_run() -> None:
+    found = diagnose(cluster_evidence(dead(1), dead(2), apart(3), findings=(WITHOUT_SAN,)))
+    assert found[0].rule == "CLU-003" and str(found[0].remedy).startswith("Start m1 and m2")
+
+
+def test_connections_below_the_limit_do_not_explain_a_mute_member() -> None:
+    mute = replace(dead(2, MUTE), accepts=True, connections=OpenConnections(900, 65536, "::1", 9))
+    assert [each.rule for each in diagnose(cluster_evidence(mute, reached=True))] == ["CLU-004"]
+
+
+@pytest.mark.parametrize(("keys", "is_named"), [(4, True), (900, False)])
+def test_history_is_named_only_if_most_records_of_a_full_database_are_old(keys, is_named) -> None:
+    full = Known((Alarm(1, AlarmType.NOSPACE),))
+    (found,) = diagnose(cluster_evidence(member(1, metrics={"keys": keys}), alarms=full))
+    assert ("at least 996 old revisions" in found.why) is is_named
+    assert ("auto-compaction-retention" in found.remedy) is is_named
 
 
 def test_a_member_that_has_just_joined_is_not_reported() -> None:

@@ -15,7 +15,7 @@ from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header, RangeResult
-from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.etcd.comparison import Effort, differences
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.abilities import OF_SYSTEMD
 from etcdpilot.model.state.observation import EtcdObservation
@@ -39,9 +39,11 @@ class Cluster:
     on_call: object = lambda name, number: None
     calls: list = field(default_factory=list)
     busy: bool = False
+    behind: dict = field(default_factory=dict)  # by name: the revisions that a member lacks
+    catches_up: bool = True
 
     def status(self, name):
-        header = Header(1, ord(name), self.revision, 1)
+        header = Header(1, ord(name), self.revision - self.behind.get(name, 0), 1)
         status = simulated_status(header, "3.6.16", ord("a"), False)
         return replace(status, db_size=self.size, db_size_in_use=self.size)
 
@@ -74,8 +76,12 @@ class Cluster:
         async def status(timeout):
             return self.status(name)
 
+        async def get(key, timeout):
+            if self.catches_up:
+                del self.behind[name]
+
         maintenance = SimpleNamespace(hash_of_keys=hash_of_keys, status=status)
-        return SimpleNamespace(maintenance=maintenance, kv=SimpleNamespace(range=read))
+        return SimpleNamespace(maintenance=maintenance, kv=SimpleNamespace(range=read, get=get))
 
     async def proof(self, *alarms):
         endpoints = {name: Endpoint(name, 2379, secure=False) for name in "abc"}
@@ -105,6 +111,23 @@ async def test_keys_are_read_if_a_compaction_makes_the_hashes_incomparable(same)
     if not same:
         del cluster.keys["c"][b"/0007"]
     assert (await cluster.proof()).holds == same
+
+
+async def test_a_member_that_only_lags_has_the_same_data():
+    assert (await Cluster(SMALL, behind={"b": 2}).proof()).holds
+
+
+@pytest.mark.parametrize("size", [SMALL, LARGE])
+async def test_a_member_that_lacks_only_its_latest_writes_is_found(size):
+    proof = await Cluster(size, behind={"b": 2}, catches_up=False).proof()
+    assert not proof.holds and proof.why.startswith("b lacks the latest writes")
+
+
+async def test_the_only_member_with_the_latest_writes_is_not_the_one_to_replace():
+    cluster = Cluster(LARGE, behind={"a": 2, "b": 2}, catches_up=False)
+    found = await cluster.digests(Effort.NONE)
+    (difference,) = differences({name: each.value for name, each in found.items()})
+    assert (difference.outliers, difference.reached) == ((), (("a", 7), ("b", 7)))
 
 
 async def test_a_large_database_is_never_hashed_by_etcd():

@@ -125,9 +125,7 @@ async def data_proof(connection: ClusterConnection, observed: EtcdObservation) -
     digests = await digests_of(members, Effort.COMPLETE, writes_are_refused=is_corrupt)
     known = {name: each.value for name, each in digests.items() if isinstance(each, Known)}
     for difference in differences(known):
-        return Proof(
-            ProofOf.SAME_DATA, "", False, f"{difference.culprits}; hashes {difference.text}"
-        )
+        return Proof(ProofOf.SAME_DATA, "", False, f"{difference.culprits}; {difference.text}")
     for name, each in digests.items():
         if isinstance(each, Unknown):
             why = f"not checked. {name}: {each.why}." + (" " + each.remedy if each.remedy else "")

@@ -3,13 +3,15 @@ read. A high number alone is no finding, because a large Kubernetes has many of 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from datetime import timedelta
 from urllib.parse import urlsplit
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, quorum_of
 from etcdpilot.diagnosing.thresholds import (
     LEAKED_LEASES,
+    MANY_DENIALS,
     MANY_WATCHERS,
     VERY_MANY_WATCHERS,
     WATCHERS_OF_A_CLIENT,
@@ -18,6 +20,8 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
+from etcdpilot.model.reports.peers import RESERVED_FILES
+from etcdpilot.model.sentences import quoted
 from etcdpilot.model.units import briefly, plural, size
 
 
@@ -132,16 +136,66 @@ def ttl_text(ttls: tuple[int, ...]) -> str:
     )
 
 
+def too_many_connections(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Of a member that gives no metrics any more. It still votes."""
+    for member in evidence.members:
+        found = member.connections
+        if found is None or not found.are_too_many:
+            continue
+        yield Finding(
+            "HOST-002",
+            Severity.ERROR if quorum_of(evidence).tolerance > 0 else Severity.CRITICAL,
+            member.name,
+            f"The member accepts no more clients: it has {found.count} client connections, {found.of_busiest} of "
+            f"them from {found.busiest}.",
+            f"It may open {found.most_files} files, and keeps {RESERVED_FILES} for itself. Do not replace it: its "
+            "peer port and its data are not affected.",
+            Remedy(
+                f"Restart the client on {found.busiest} that does not close its connections. To find it there:",
+                Command.shell("ss -tnp dport = :{}", port_of(member)),
+                "If so many are needed, set `LimitNOFILE=65536` in the service of etcd, and restart it.",
+            ),
+        )
+
+
+def denied_requests(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Only a note: the counters do not tell whether it still happens."""
+    denied: Counter[str] = Counter()
+    for metrics in metrics_of(evidence).values():
+        denied.update(dict(metrics.denied))
+    if denied.total() < MANY_DENIALS:
+        return
+    methods = ", ".join(f"{quoted(name)} {count}" for name, count in denied.most_common())
+    yield Finding(
+        "AUTH-006",
+        Severity.INFO,
+        CLUSTER,
+        f"Since the members started, they answered {denied.total()} requests with “permission denied”: {methods}.",
+        "A client uses keys or calls that its roles do not cover. A permission for the prefix `/app/` does not "
+        "cover the key `/app`.",
+        Remedy(
+            "Compare the keys that the client uses with the permissions of its user:",
+            Command("ctl -- user get USER --detail")
+            if evidence.managed
+            else Command.shell("etcdctl user get USER --detail", remark="# as root"),
+        ),
+    )
+
+
 def measured(evidence: ClusterEvidence) -> Iterator[tuple[MemberEvidence, MemberMetrics]]:
     metrics = metrics_of(evidence)
     return ((each, metrics[each.name]) for each in evidence.members if each.name in metrics)
 
 
 def connections_of(member: MemberEvidence) -> Command:
-    """With the port that the member advertises: this machine may use a forwarded one."""
+    return Command.shell("ss -tni sport = :{}", port_of(member))
+
+
+def port_of(member: MemberEvidence) -> str:
+    """The one that the member advertises: this machine may use a forwarded one."""
     urls = member.entry.client_urls if member.entry else ()
     port = urlsplit(urls[0] if urls else member.url).netloc.rpartition(":")[2]
-    return Command.shell("ss -tni sport = :{}", port if port.isdecimal() else 2379)
+    return port if port.isdecimal() else "2379"
 
 
-RULES = (leaked_watchers, slow_watchers, leaked_leases)
+RULES = (leaked_watchers, slow_watchers, leaked_leases, denied_requests)

@@ -15,6 +15,7 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.thresholds import (
     LARGEST_QUOTA,
+    MUCH_HISTORY,
     QUOTA_CRITICAL,
     QUOTA_ERROR,
     QUOTA_WARNING,
@@ -30,7 +31,7 @@ from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.reports.room import room_remedy
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
-from etcdpilot.model.units import size
+from etcdpilot.model.units import plural, size
 
 
 def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:
@@ -49,7 +50,7 @@ def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
             "DATA-002",
             Severity.CRITICAL,
             listed(outliers) if outliers else CLUSTER,
-            f"The members hold different keys or values. Hashes {difference.text}.",
+            f"The members hold different keys or values. {difference.text[0].upper()}{difference.text[1:]}.",
             "What a client reads depends on the member that it asks. etcd itself does not notice this.",
             replacing(evidence, outliers[0])
             if outliers
@@ -111,13 +112,21 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{name} {size_and_quota(name, status, evidence)}"
             for name, status in statuses_of(evidence).items()
         )
+        history = long_history(evidence)
         yield Finding(
             "DATA-005",
             Severity.CRITICAL,
             listed(names),
             f"The cluster refuses writes, because a database was full (alarm NOSPACE). Sizes: {sizes}.",
-            "A larger or emptier disk does not help. The limit is the quota of the database, `quota-backend-bytes`.",
-            "Make room in the database, and allow writes again: " + Command("recover nospace"),
+            f"{history} A larger or emptier disk does not help. The limit is the quota of the database, "
+            "`quota-backend-bytes`.".lstrip(),
+            Remedy(
+                "Make room in the database, and allow writes again: " + Command("recover nospace"),
+                "Then keep the history short: set `auto-compaction-retention` on all members. With Kubernetes, "
+                "check that kube-apiserver runs, which compacts every five minutes."
+                if history
+                else "",
+            ),
         )
     unknown = [as_hex(each.member_id) for each in alarms if is_unknown(each, evidence)]
     if unknown:
@@ -129,6 +138,23 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
             "The alarm came with a backup that was taken while the database was full.",
             "Free space and disarm it: " + Command("recover nospace"),
         )
+
+
+def long_history(evidence: ClusterEvidence) -> str:
+    """Empty unless most records are old revisions. Each revision has at least one record, and each
+    key only one that is current. Their sizes are known only after a scan."""
+    statuses = statuses_of(evidence)
+    for name, metrics in metrics_of(evidence).items():
+        if name not in statuses or not metrics.keys or metrics.compacted_revision is None:
+            continue
+        old = statuses[name].revision - max(1, metrics.compacted_revision) - metrics.keys
+        if old >= MUCH_HISTORY * metrics.keys:
+            never = ", and was never compacted" if metrics.compacted_revision <= 0 else ""
+            return (
+                f"Most of its records are history: it has at least {old} old revisions for "
+                f"{plural(metrics.keys, 'key')}{never}."
+            )
+    return ""
 
 
 def raised(evidence: ClusterEvidence) -> tuple[Alarm, ...]:

@@ -48,7 +48,7 @@ def down(evidence: ClusterEvidence) -> Iterator[Finding]:
     lost = dict(evidence.desired.lost) if evidence.desired else {}
     for member in members_of(evidence):
         state = standing(member, evidence)
-        if state not in GONE or member.name in lost:
+        if state not in GONE or member.name in lost or member.has_too_many_connections:
             continue
         if (member.status is NOT_ASKED and not evidence.entrances) or not member.is_voter:
             continue  # `stuck_learner` tells of learners
@@ -417,39 +417,12 @@ def one_machine(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
 
 
-def peers_apart(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Members that run but have no connection to each other."""
-    ids = {as_hex(each.entry.id): each for each in members_of(evidence) if each.entry is not None}
-    apart: dict[frozenset[str], tuple[str, str]] = {}
-    for name, metrics in metrics_of(evidence).items():
-        for other, connected in metrics.connected:
-            if not connected and other in ids and ids[other].answers:
-                apart.setdefault(frozenset((name, ids[other].name)), (name, ids[other].name))
-    for one, other in apart.values():
-        urls = ", ".join(peer_urls(other, evidence))
-        yield Finding(
-            "CLU-011",
-            Severity.ERROR,
-            one,
-            f"{one} and {other} both run, but have no connection to each other.",
-            "Both still pass their health checks. In a cluster of three members, the cluster stops if the third one fails.",
-            f"On the host of {one}, check that {urls} can be reached: the firewall, the peer certificates, and "
-            "the addresses in the member list.",
-        )
-
-
-def peer_urls(name: str, evidence: ClusterEvidence) -> tuple[str, ...]:
-    entry = next(each.entry for each in evidence.members if each.name == name)
-    return entry.peer_urls if entry is not None else ()
-
-
 RULES = (
     down,
     without_majority,
     never_started,
     stuck_learner,
     removed_member_runs,
-    peers_apart,
     advertised_localhost,
     not_reached_from_here,
     missing_behind_proxy,

@@ -38,7 +38,7 @@ def outdated_peer_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
     members = members_of(evidence)
     for member in members:
         real = real_peer_url(member, evidence)
-        if real is None or member.entry is None:
+        if real is None or member.entry is None or (member.peer and member.peer.has_other_scheme):
             continue
         listed = ",".join(member.entry.peer_urls)
         yield Finding(
@@ -53,6 +53,7 @@ def outdated_peer_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
                 else "The others cannot connect to it, for example to send it a snapshot."
             ),
             correction(member.name, real, evidence),
+            isolates=(member.name,),
         )
 
 

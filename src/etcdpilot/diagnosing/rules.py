@@ -18,10 +18,12 @@ from etcdpilot.diagnosing import (
     membership,
     options,
     peer_urls,
+    peers,
     returned,
     speed,
     versions,
 )
+from etcdpilot.diagnosing.causes import with_causes_first
 from etcdpilot.diagnosing.cluster_state import with_workable_advice
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -37,6 +39,7 @@ NOT_SHOWN = (
 RULES: tuple[Rule, ...] = (
     desired.unfinished_restore,
     *returned.RULES,
+    clients.too_many_connections,
     *identity.RULES,
     *desired.RULES,
     *options.RULES,
@@ -44,6 +47,7 @@ RULES: tuple[Rule, ...] = (
     *data.RULES,
     *peer_urls.RULES,
     *membership.RULES,
+    *peers.RULES,
     *client_paths.RULES,
     *contents.RULES,
     *clients.RULES,
@@ -69,6 +73,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         found = found_by(desired.BEFORE_THE_FIRST_START, evidence)
     else:
         found = certificates.among(evidence.findings, found_by(RULES, evidence))
+        found = with_causes_first(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
     return tuple(

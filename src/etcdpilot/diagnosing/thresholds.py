@@ -41,6 +41,8 @@ LAGGING = 1000  # log entries behind the foremost member
 MANY_WATCHERS, VERY_MANY_WATCHERS = 10_000, 100_000
 WATCHERS_OF_A_CLIENT = 100  # on average; so many are normal, however few keys there are
 LEAKED_LEASES = 5000  # without a key
+MANY_DENIALS = 10  # requests that got “permission denied”; fewer may be typing errors
+MUCH_HISTORY = 3  # old revisions for each key
 
 CLOCK_ERROR = 2.0  # seconds; etcd complains from 1 s on, but hosts answer in whole seconds
 LEARNER_MINUTES = 10

@@ -39,6 +39,7 @@ class Finding:
     remedy: Advice = ""
     stops: bool = False  # the cluster would not work with it, so a plan is refused
     details: tuple[str, ...] = ()  # a list that is too long for the terminal; JSON has it
+    isolates: tuple[str, ...] = ()  # members that it keeps from connecting to their peers
 
     def __str__(self) -> str:
         return f"{self.severity.value} {self.rule} {self.where}: {self.what}"

@@ -6,6 +6,7 @@ nothing. Either way, only one member at a time works for us.
 
 from __future__ import annotations
 
+import asyncio
 import math
 import struct
 import time
@@ -23,13 +24,15 @@ from etcdpilot.model.etcd.comparison import (
     Digest,
     Effort,
     HashOfPresentKeys,
+    LastRevision,
     comparable,
+    differences,
     is_quick_to_hash,
 )
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.progress import DownloadProgress, report
-from etcdpilot.observing.members import cause_of
+from etcdpilot.observing.members import cause_of, read_a_key
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
@@ -57,9 +60,48 @@ async def digests_of(
 ) -> Digests:
     """`writes_are_refused`: by the alarm CORRUPT. Then no write can be delayed, and only etcd's
     hash finds a difference in old revisions, which may have raised the alarm."""
-    statuses = [each.status for each in members.values()]
-    if len({status.cluster_id for status in statuses}) > 1:
+    if len({each.status.cluster_id for each in members.values()}) > 1:
         return dict.fromkeys(members, Unknown("they belong to different clusters"))
+    hashes = await hashes_at_one_revision(members, effort, writes_are_refused=writes_are_refused)
+    known = {name: each.value for name, each in hashes.items() if isinstance(each, Known)}
+    if any(differences(known)):
+        return hashes
+    ends = await last_revisions(members)
+    return (
+        hashes | {name: Known(each) for name, each in ends.items()}
+        if any(differences(ends))
+        else hashes
+    )
+
+
+async def last_revisions(members: Mapping[str, AnsweringMember]) -> dict[str, LastRevision]:
+    """Hashes are taken at the lowest revision, so they miss a member that lacks only its latest
+    writes. A member that merely lags catches up before it answers a linearizable read. It is asked
+    twice, because some releases can give one stale answer after a pause."""
+    newest = max(each.status.revision for each in members.values())
+
+    async def of(member: AnsweringMember) -> LastRevision | None:
+        reached = member.status.revision
+        for _ in range(2):
+            if reached >= newest:
+                break
+            if member.status.is_learner or not member.status.leader:
+                return None
+            try:
+                await read_a_key(member.client, ANSWER_SECONDS)
+                reached = (await member.client.maintenance.status(timeout=ANSWER_SECONDS)).revision
+            except ClusterFailed:
+                return None
+        return LastRevision(min(reached, newest), newest)
+
+    found = await asyncio.gather(*map(of, members.values()))
+    return {name: each for name, each in zip(members, found, strict=True) if each is not None}
+
+
+async def hashes_at_one_revision(
+    members: Mapping[str, AnsweringMember], effort: Effort, *, writes_are_refused: bool
+) -> Digests:
+    statuses = [each.status for each in members.values()]
     is_complete = effort is Effort.COMPLETE
     is_small = all(map(is_quick_to_hash, statuses))
     within = PATIENT_SECONDS if is_complete else ANSWER_SECONDS

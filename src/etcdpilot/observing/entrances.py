@@ -7,7 +7,8 @@ once, and the ID in each answer tells where it has led.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -71,24 +72,28 @@ def is_explained(endpoint: Endpoint, member_id: int | None, entries: Entries) ->
     of the one that answered."""
     if isinstance(entries, Unknown):
         return entries != HIDDEN_BY_PROXY
-    owners = [entry.id for entry in entries.value if advertises(entry, endpoint)]
-    is_stranger = member_id is not None and all(entry.id != member_id for entry in entries.value)
+    owners = [entry.id for entry in owners_of(endpoint, entries.value)]
+    # One that has never started here can have the same ID in a cluster of its own.
+    started = {entry.id for entry in entries.value if entry.client_urls}
+    is_stranger = member_id is not None and member_id not in started
     return is_stranger or (len(owners) == 1 and member_id in (None, owners[0]))
 
 
-def advertises(entry: MemberEntry, endpoint: Endpoint) -> bool:
-    """kubeadm's members listen on 127.0.0.1 too, at the port that they advertise."""
+def owners_of(endpoint: Endpoint, entries: Sequence[MemberEntry]) -> list[MemberEntry]:
+    """Those that advertise it, with any scheme. If none does, those of this machine: kubeadm's
+    members listen on 127.0.0.1 too, at the port that they advertise."""
+    hosts = {entry: list(advertised_hosts(entry, endpoint.port)) for entry in entries}
+    exact = [x for x, own in hosts.items() if endpoint.host in own or endpoint.name in own]
+    if exact or not is_own_machine(endpoint.host):
+        return exact
+    return [entry for entry, own in hosts.items() if any(map(is_this_machine, own))]
+
+
+def advertised_hosts(entry: MemberEntry, port: int) -> Iterator[str]:
     for url in entry.client_urls:
-        try:
-            own = Endpoint.parse(url)
-        except SpecError:
-            continue
-        if own.port == endpoint.port and (
-            own.host in (endpoint.host, endpoint.name)
-            or (is_own_machine(endpoint.host) and is_this_machine(own.host))
-        ):
-            return True
-    return False
+        with suppress(SpecError):
+            if (own := Endpoint.parse(url)).port == port:
+                yield own.host
 
 
 async def is_other_name(endpoint: Endpoint, member_id: int | None, entries: Entries) -> bool:

@@ -33,7 +33,7 @@ from etcdpilot.model.spec.cluster import Roster
 from etcdpilot.model.state.returned import OfFormerCluster
 from etcdpilot.observing.client_paths import addresses_of, http_apis
 from etcdpilot.observing.digests import AnsweringMember, digests_of
-from etcdpilot.observing.entrances import advertises, way_to
+from etcdpilot.observing.entrances import owners_of, way_to
 from etcdpilot.observing.external import names_of
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.members import (
@@ -53,6 +53,8 @@ from etcdpilot.observing.metrics import ahead_by, read_arguments, read_metrics
 from etcdpilot.observing.pages import context_of, page, page_in, read_page
 from etcdpilot.observing.silent_members import (
     entrances_among,
+    with_connections,
+    with_peer_listeners,
     with_peer_ports,
     with_sightings,
     without_quorum,
@@ -159,6 +161,8 @@ async def look_within(
             *(addresses_of(x, own_way(x, ways), context, knock, within) for x in members)
         ),
     )
+    members = await with_peer_listeners(members, ways, connection)
+    members = [with_connections(member, own_way(member, ways)) for member in members]
     return ClusterEvidence(
         name=roster.cluster if roster else cluster_id_of(members),
         now=now,
@@ -286,8 +290,8 @@ def entry_of(
         return None
     # Without a leader it may give no status, and the endpoint may be another of its addresses.
     own = member.metrics.value.member_id if isinstance(member.metrics, Known) else ""
-    endpoint = Endpoint.parse(member.url)
-    return next((x for x in entries if as_hex(x.id) == own or advertises(x, endpoint)), None)
+    by_id = [each for each in entries if as_hex(each.id) == own]
+    return next(iter(by_id or owners_of(Endpoint.parse(member.url), entries)), None)
 
 
 async def other_member(

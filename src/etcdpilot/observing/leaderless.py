@@ -19,7 +19,8 @@ from etcdpilot.model.state.standing import Port
 from etcdpilot.observing.members import ANSWER_SECONDS, CROSSINGS, entries_in
 from etcdpilot.observing.metrics import read_arguments
 from etcdpilot.observing.pages import context_of, page, read_page
-from etcdpilot.observing.ports import PeerAnswer, ask_peer, ports_beside
+from etcdpilot.observing.ports import PeerAnswer, ask_peer
+from etcdpilot.observing.sockets import ports_beside
 from etcdpilot.rendering.running import command_line_options
 
 
@@ -72,7 +73,7 @@ async def peer_of(endpoint: Endpoint, connection: ClusterConnection) -> PeerAnsw
 async def own_peer_urls(endpoint: Endpoint, connection: ClusterConnection) -> list[str]:
     """From the process that has the port on this machine, or from the command line that the member
     shows."""
-    if is_own_machine(endpoint.host) and (ports := ports_beside(endpoint.port)):
+    if is_own_machine(endpoint.host) and (ports := ports_beside(endpoint.host, endpoint.port)):
         return [url for port in ports for url in with_both_schemes(replace(endpoint, port=port))]
     variables = await page(endpoint, "/debug/vars", context_of(connection), patience(connection))
     words = read_page(variables, read_arguments)

@@ -88,6 +88,11 @@ def read_metrics(body: str) -> MemberMetrics:
             for labels, value in series["grpc_server_msg_received_total"].items()
             if 'grpc_service="etcdserverpb.' in labels
         ),
+        denied=tuple(
+            (label(labels, "grpc_method"), int(value))
+            for labels, value in series["grpc_server_handled_total"].items()
+            if value > 0
+        ),
         member_id=only_label(series["etcd_server_id"], "server_id", HEX_ID),
         version=only_label(series["etcd_server_version"], "server_version", RELEASE),
         has_leader=values[HAS_LEADER] > 0 if HAS_LEADER in values else None,
@@ -135,6 +140,7 @@ WANTED = (
     "etcd_server_quota_backend_bytes",
     "etcd_debugging_mvcc_compact_revision",
     "grpc_server_msg_received_total",
+    'grpc_server_handled_total{grpc_code="PermissionDenied"',
 )
 
 

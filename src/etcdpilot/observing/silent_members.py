@@ -88,6 +88,44 @@ async def with_peer_ports(
     return list(await asyncio.gather(*map(of, members)))
 
 
+async def with_peer_listeners(
+    members: Sequence[MemberEvidence], ways: Mapping[str, Endpoint], connection: ClusterConnection
+) -> list[MemberEvidence]:
+    """Of all that run, so that they can be compared, and only if one of them is isolated."""
+    running = [x for x in members if x.entry and (x.answers or x.peer_port is Port.RESPONDS)]
+    if len(running) < 2 or not is_any_isolated(running):
+        return list(members)
+    from etcdpilot.observing.peers import peer_listener
+
+    async def of(member: MemberEvidence) -> MemberEvidence:
+        way, urls = ways.get(member.url), member.entry.peer_urls if member.entry else ()
+        if member not in running or not urls or member.is_indirect or (way and way.behind):
+            return member
+        return replace(member, peer=await peer_listener(urls[0], connection.credentials))
+
+    return list(await asyncio.gather(*map(of, members)))
+
+
+def is_any_isolated(running: Sequence[MemberEvidence]) -> bool:
+    ids = {as_hex(each.entry.id) for each in running if each.entry}
+    pages = (each.metrics.value for each in running if isinstance(each.metrics, Known))
+    if any(other in ids and not connected for x in pages for other, connected in x.connected):
+        return True
+    return any(each.is_voter and isinstance(each.read, Unknown) for each in running)
+
+
+def with_connections(member: MemberEvidence, way: Endpoint | None) -> MemberEvidence:
+    """Of a member on this machine whose client port is mute."""
+    if way is None or way.behind or not member.accepts or not is_hanging(member):
+        return member
+    from etcdpilot.observing.consumers import is_here
+    from etcdpilot.observing.sockets import connections_at
+
+    if not is_here(way.host):
+        return member
+    return replace(member, connections=connections_at(way.host, way.port))
+
+
 def sightings_of(entrances: Sequence[Entrance]) -> dict[int, Sighting]:
     return {
         each.status.member_id: each

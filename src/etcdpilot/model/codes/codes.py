@@ -352,6 +352,12 @@ FINDINGS: dict[str, Explanation] = {
         + Command("apply")
         + ".",
     ),
+    "TLS-020": Explanation(
+        "A member's peer certificate is from another CA",
+        "The member has no leader, and its peer port shows a certificate from another CA than the others show.",
+        "Two members connect only if each has the CA of the other in its `peer-trusted-ca-file`.",
+        "Issue its certificates with the CA of the others, give it their `peer-trusted-ca-file`, and restart it.",
+    ),
     "DNS-001": Explanation(
         "A DNS record is missing or wrong",
         "The SRV or address records that the members need for their first start do not match the cluster file.",

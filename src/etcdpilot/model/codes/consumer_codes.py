@@ -73,4 +73,13 @@ CONSUMER_CODES: dict[str, Explanation] = {
         + Command.shell("etcdctl lease revoke ID")
         + ".",
     ),
+    "AUTH-006": Explanation(
+        "Clients get “permission denied”",
+        "The metrics count at least 10 such answers since the members started. They name the call, but neither the "
+        "user nor the key, nor when it happened.",
+        "The client fails, although the cluster is healthy.",
+        "Compare the keys that the client uses with the permissions of its roles: "
+        + Command("ctl -- user get USER --detail")
+        + ". If the number no longer grows, nothing is left to do.",
+    ),
 }

@@ -219,6 +219,15 @@ DIAGNOSES: dict[str, Explanation] = {
         "The cluster is not affected. Checks and changes that need a connection to each member may not be possible.",
         "Nothing. For those, run the command where the client URLs of the members can be reached.",
     ),
+    "CLU-050": Explanation(
+        "The member list has peer URLs with the wrong scheme",
+        "The list says http and the peer port uses TLS, or the reverse. Usually the members were restarted with "
+        "other options, without `member update`.",
+        "Members connect to the URLs in the list, so they do not reach each other.",
+        "Without a quorum, restart the members with their former peer URLs. Then change one at a time: "
+        + Command("member update NAME URL")
+        + ", and a restart with the new options.",
+    ),
     "DATA-001": Explanation(
         "A member has lost its data",
         "The member is in the member list and does not run. Its data directory is empty, or contains older data than "
@@ -231,7 +240,8 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "DATA-002": Explanation(
         "Members hold different data",
-        "At the same revision, members have different hashes of their data.",
+        "At the same revision, members have different hashes of their data. Or a member lacks the latest writes: after a "
+        "linearizable read, it has a lower revision than another had before.",
         "What a client reads depends on the member that it asks. etcd notices this only if its corruption checks are "
         "enabled. By default they are not.",
         "Save a backup of every member. Then replace the member that differs from the majority: "
@@ -357,7 +367,7 @@ DIAGNOSES: dict[str, Explanation] = {
     "HOST-002": Explanation(
         "etcd has too many open files",
         "etcd has opened more than 80 % of the files and connections that it may open.",
-        "At the limit it accepts no connections.",
+        "It keeps 150 files for itself. Once clients have the rest, it answers no new one, but still votes.",
         "Set `LimitNOFILE=65536` in its service. Look for a client that opens many connections.",
     ),
     "HOST-003": Explanation(

@@ -42,7 +42,17 @@ class HashOfPresentKeys:
     revision: int
 
 
-Digest = HashOfKeys | HashOfPresentKeys
+@dataclass(frozen=True, slots=True)
+class LastRevision:
+    """In place of a hash if a member lacks writes. `reached`: how far this one has got towards
+    `revision`, which another member had before this one answered a linearizable read."""
+
+    reached: int
+    revision: int
+
+
+Hash = HashOfKeys | HashOfPresentKeys
+Digest = Hash | LastRevision
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +68,7 @@ class DataDiffers:
     def text(self) -> str:
         hashes = ", ".join(f"{name} {value:08x}" for name, value in self.hashes)
         what = "of the present keys " if self.of_present_keys else ""
-        return f"{what}at revision {self.revision}: {hashes}"
+        return f"hashes {what}at revision {self.revision}: {hashes}"
 
     @property
     def culprits(self) -> str:
@@ -68,17 +78,46 @@ class DataDiffers:
         return f"{listed(self.outliers)} {verb} from the others"
 
 
-def comparable(digests: Mapping[str, Digest]) -> list[dict[str, Digest]]:
+@dataclass(frozen=True, slots=True)
+class WritesAreMissing:
+    """`outliers`: the members that lack them; empty unless most members have them. Otherwise
+    replacing the minority could lose the only copy."""
+
+    revision: int
+    reached: tuple[tuple[str, int], ...]  # of the members that lack them
+    outliers: tuple[str, ...]
+
+    @property
+    def text(self) -> str:
+        ends = ", ".join(f"{name} is at {revision}" for name, revision in self.reached)
+        return f"the newest revision is {self.revision}, but after a linearizable read {ends}"
+
+    @property
+    def culprits(self) -> str:
+        names = tuple(name for name, _ in self.reached)
+        return f"{listed(names)} {'lacks' if len(names) == 1 else 'lack'} the latest writes"
+
+
+def comparable(digests: Mapping[str, Digest]) -> list[dict[str, Hash]]:
     """Groups of at least two members. Hashes can be compared only at one revision, and after the
     same compaction."""
-    groups: dict[tuple[int, int | None], dict[str, Digest]] = defaultdict(dict)
+    groups: dict[tuple[int, int | None], dict[str, Hash]] = defaultdict(dict)
     for name, digest in digests.items():
+        if isinstance(digest, LastRevision):
+            continue
         compaction = digest.compact_revision if isinstance(digest, HashOfKeys) else None
         groups[digest.revision, compaction][name] = digest
     return [group for group in groups.values() if len(group) > 1]
 
 
-def differences(digests: Mapping[str, Digest]) -> Iterator[DataDiffers]:
+def differences(digests: Mapping[str, Digest]) -> Iterator[DataDiffers | WritesAreMissing]:
+    ends = {name: each for name, each in digests.items() if isinstance(each, LastRevision)}
+    if behind := {
+        name: each.reached for name, each in ends.items() if each.reached < each.revision
+    }:
+        outliers = tuple(behind) if len(behind) * 2 < len(ends) else ()
+        newest = max(each.revision for each in ends.values())
+        yield WritesAreMissing(newest, tuple(behind.items()), outliers)
     for group in comparable(digests):
         ((common, times),) = Counter(each.hash for each in group.values()).most_common(1)
         outliers = tuple(name for name, each in group.items() if each.hash != common)

@@ -29,6 +29,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.contents import Contents
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
+    from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.status import Backups
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.auth_differences import AuthDifferences
@@ -96,6 +97,7 @@ class MemberMetrics:
     memory: int | None = None  # bytes in use
     processor: float = 0.0  # seconds of processor time
     requests: tuple[tuple[str, int], ...] = ()  # by method of gRPC
+    denied: tuple[tuple[str, int], ...] = ()  # those of them that got “permission denied”
     compacted_revision: int | None = None
     keys: int | None = None  # also deleted ones, until they are compacted
     watchers: int | None = None
@@ -160,12 +162,18 @@ class MemberEvidence:
     v2: Known[V2Store] | Unknown = NOT_ASKED
     addresses: Addresses = NO_OTHER_ADDRESSES
     peer_port: Port = Port.NOT_ASKED  # asked only if it gives no status
+    peer: PeerListener | None = None  # asked only if a member is isolated
+    connections: OpenConnections | None = None  # counted only if its client port is mute
     is_indirect: bool = False  # its answers came through a load balancer or a proxy
     signs: Signs | None = None  # if `status` has collected them, in place of all other questions
 
     @property
     def answers(self) -> bool:
         return isinstance(self.status, Known)
+
+    @property
+    def has_too_many_connections(self) -> bool:
+        return self.connections is not None and self.connections.are_too_many
 
     @property
     def is_voter(self) -> bool:

@@ -68,6 +68,17 @@ def unreachable_plan(inputs: PlanningInput, task: str) -> Plan:
     return plan_of(inputs, refusals=[proof.out_of_reach(task, inputs.observed.membership)])
 
 
+def unlisted_plan(inputs: PlanningInput, task: str) -> Plan:
+    """Members that were started without a quorum do not serve their client ports."""
+    refusal = Refusal(
+        f"Cannot {task}: no member answers with its member list.",
+        "etcd changes the list only while it has a quorum.",
+        Remedy("To see the cause, and what to do:", Command("doctor")),
+        "I2",
+    )
+    return plan_of(inputs, refusals=[refusal])
+
+
 def promote_plan(inputs: PlanningInput) -> Plan:
     """Every learner that runs. A refusal if there is one that does not."""
     states = inputs.observed.membership
@@ -90,6 +101,8 @@ def promote_plan(inputs: PlanningInput) -> Plan:
 
 def leave_plan(inputs: PlanningInput, name: str) -> Plan:
     """A leader hands over first."""
+    if not inputs.entries:
+        return unlisted_plan(inputs, f"remove {name}")
     if name not in inputs.entries:
         return plan_of(inputs)
     return plan_of(inputs, leave(inputs, name))
@@ -113,6 +126,8 @@ def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -
 def move_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
     """The others look for it at the new address from then on, so it must be spared until it
     listens there."""
+    if not inputs.entries:
+        return unlisted_plan(inputs, f"change the address of {name}")
     entry = inputs.entries[name]
     if entry.is_at(peer_urls):
         return plan_of(inputs)

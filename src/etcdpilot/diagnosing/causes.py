@@ -1,0 +1,48 @@
+"""Puts a cause before its consequence, although the consequence is the more severe finding."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
+from etcdpilot.diagnosing.peers import APART
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.state.standing import Standing
+
+NO_QUORUM, NO_LEADER = "CLU-003", "CLU-026"
+
+
+def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """A finding that isolates a member explains why that member has no leader. It takes the place
+    and the severity of the finding that says so."""
+    known = {name for each in found if each.rule != APART for name in each.isolates}
+    rest = [x for x in found if x.rule != APART or not known.intersection(x.isolates)]
+    for consequence in [each for each in rest if each.rule in (NO_QUORUM, NO_LEADER)]:
+        members = without_leader(consequence, evidence)
+        causes = [each for each in rest if members.intersection(each.isolates)]
+        if not causes:
+            continue
+        codes = ", ".join(dict.fromkeys(each.rule for each in causes))
+        at = min(map(rest.index, (consequence, *causes)))
+        ordered = [
+            *(as_severe_as(consequence, each) for each in causes),
+            replace(consequence, remedy=f"Correct the cause, which stands above: {codes}."),
+        ]
+        rest[at:] = [*ordered, *(x for x in rest[at:] if x != consequence and x not in causes)]
+    return rest
+
+
+def as_severe_as(consequence: Finding, cause: Finding) -> Finding:
+    worse = min(cause.severity, consequence.severity, key=lambda each: each.rank)
+    return replace(cause, severity=worse)
+
+
+def without_leader(consequence: Finding, evidence: ClusterEvidence) -> set[str]:
+    """If too few members run, no connection between them would bring a quorum."""
+    voters = standings_of_voters(evidence)
+    names = {name for name, each in voters.items() if each is Standing.NO_LEADER}
+    if consequence.rule == NO_LEADER:
+        return names & {consequence.where}
+    return names if len(names) >= quorum_of(evidence).needed else set()

@@ -1,0 +1,157 @@
+"""Why members that run have no connection to each other."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.diagnosing.cluster_state import (
+    CLUSTER,
+    members_of,
+    metrics_of,
+    quorum_of,
+    standing,
+)
+from etcdpilot.diagnosing.options import options_of
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.sentences import listed, quoted
+from etcdpilot.model.state.standing import Port, Standing
+
+APART = "CLU-011"
+
+
+def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """etcd changes its member list only with a quorum, so without one the way leads back first."""
+    if evidence.desired is not None and evidence.desired.is_changing:
+        return
+    for listed_as, real in (("http", "https"), ("https", "http")):
+        urls = {
+            each.name: each.peer.url
+            for each in members_of(evidence)
+            if each.peer and each.peer.has_other_scheme
+            if each.peer.url.startswith(f"{listed_as}:")
+        }
+        if not urls:
+            continue
+        updates = (
+            Command("member update {} {}", name, real + url.removeprefix(listed_as))
+            for name, url in urls.items()
+        )
+        remedy = Remedy("Correct the member list:", *updates)
+        if evidence.managed:
+            remedy = Remedy("Give them the URLs of the cluster file:", Command("apply"))
+        elif not quorum_of(evidence).holds:
+            remedy = Remedy(
+                f"Restart them with {listed_as} in `listen-peer-urls` again. That loses nothing.",
+                "When the cluster has a leader, change one member at a time: run its command, then "
+                f"restart it with {real}.",
+                *Remedy(*remedy.commands).lines(),
+            )
+        yield Finding(
+            "CLU-050",
+            Severity.ERROR,
+            listed(tuple(urls)),
+            f"The member list has peer URLs with {listed_as}, but these ports use {real}: "
+            f"{quoted(', '.join(urls.values()))}.",
+            "Members connect to the URLs in the list, and etcd does not change it when a member starts "
+            "with other options.",
+            remedy,
+            isolates=tuple(urls),
+        )
+
+
+def other_authority(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Members may trust several CAs, as during a rotation. So this counts only for a member that
+    has no leader."""
+    from etcdpilot.model.spec.certificates import name_text
+
+    members = [each for each in members_of(evidence) if each.peer and each.peer.signer]
+    signers = {each.name: each.peer.signer for each in members if each.peer and each.peer.signer}
+    working = [each.name for each in members if standing(each, evidence).works]
+    for member in members:
+        own = signers[member.name]
+        others = tuple(working or (name for name in signers if name != member.name))
+        if standing(member, evidence) is not Standing.NO_LEADER or not others:
+            continue
+        if any(own.is_like(signers[name]) for name in others):
+            continue
+        name, theirs = name_text(own.name), name_text(signers[others[0]].name)
+        issuers = f"Its issuer is {quoted(name)}, not {quoted(theirs)}."
+        if name == theirs:
+            issuers = f"Both CAs are called {quoted(name)}, but their keys differ."
+        yield Finding(
+            "TLS-020",
+            Severity.ERROR,
+            member.name,
+            f"The member has no leader, and its peer certificate is from another CA than that of {listed(others)}.",
+            f"{issuers} Two members connect only if each trusts the CA of the other.",
+            Remedy("Give it the certificates of this cluster:", Command("apply"))
+            if evidence.managed
+            else f"Issue its certificates with the CA of {others[0]}, and give it the `peer-trusted-ca-file` of "
+            f"{others[0]}. Then restart {member.name}. Keep its data.",
+            isolates=(member.name,),
+        )
+
+
+def peers_apart(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Members that run but have no connection to each other."""
+    pairs = pairs_apart(evidence)
+    members = [each for each in evidence.members if any(each in pair for pair in pairs)]
+    if pairs and not quorum_of(evidence).holds:
+        names = tuple(each.name for each in members)
+        links = "; ".join(f"{one.name} and {other.name}" for one, other in pairs)
+        yield Finding(
+            APART,
+            Severity.ERROR,
+            CLUSTER,
+            f"Members run, but cannot connect to each other: {links}.",
+            closed_ports(members, evidence) or "Without these connections, they elect no leader.",
+            "Do not restart them. On each host, check that the peer URLs of the others can be reached: "
+            f"{peer_urls(members)}. Look at the firewall first, then at the peer certificates.",
+            isolates=names,
+        )
+        return
+    for one, other in pairs:
+        yield Finding(
+            APART,
+            Severity.ERROR,
+            one.name,
+            f"{one.name} and {other.name} both run, but have no connection to each other.",
+            closed_ports([one, other], evidence)
+            or "In a cluster of three members, the cluster stops if the third one fails.",
+            f"On the host of {one.name}, check that {peer_urls([other])} can be reached: the firewall, the peer "
+            "certificates, and the addresses in the member list.",
+            isolates=(one.name, other.name),
+        )
+
+
+def pairs_apart(evidence: ClusterEvidence) -> list[tuple[MemberEvidence, MemberEvidence]]:
+    ids = {as_hex(each.entry.id): each for each in members_of(evidence) if each.entry is not None}
+    by_name = {each.name: each for each in evidence.members}
+    apart: dict[frozenset[str], tuple[MemberEvidence, MemberEvidence]] = {}
+    for name, metrics in metrics_of(evidence).items():
+        for other, connected in metrics.connected:
+            if not connected and other in ids and ids[other].answers:
+                apart.setdefault(frozenset((name, ids[other].name)), (by_name[name], ids[other]))
+    return list(apart.values())
+
+
+def closed_ports(members: list[MemberEvidence], evidence: ClusterEvidence) -> str:
+    """A port that is only silent proves nothing: peers may have a network of their own."""
+    options = options_of(evidence)
+    sentences = []
+    for member in members:
+        if member.peer is not None and member.peer.port is Port.REFUSES:
+            listens = options.get(member.name, {}).get("listen-peer-urls", member.peer.url)
+            own = f"; it listens at {quoted(listens)}" if listens != member.peer.url else ""
+            sentences.append(f"The peer URL of {member.name} refuses this machine too{own}.")
+    return " ".join(sentences)
+
+
+def peer_urls(members: list[MemberEvidence]) -> str:
+    return ", ".join(url for each in members if each.entry for url in each.entry.peer_urls)
+
+
+RULES = (other_scheme, other_authority, peers_apart)
