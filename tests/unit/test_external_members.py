@@ -149,7 +149,7 @@ async def test_a_replacement_needs_the_name_of_the_member_not_its_id() -> None:
     """The new member gets the same name."""
     wanted = inputs("VVD").wanted
     identity = Identity("old", "", "1", (("c", "a3"),), True)
-    context = SimpleNamespace(wanted=wanted, identity=identity)
+    context = SimpleNamespace(wanted=wanted, identity=identity, installed=())
     with pytest.raises(SpecError) as caught:
         await substitute(context, "0xA3", "10.0.0.9")  # type: ignore[arg-type]
     assert caught.value.remedy.endswith("etcdpilot member replace c 10.0.0.9")

@@ -5,13 +5,20 @@ from __future__ import annotations
 import click
 
 from etcdpilot.console.changes import maintain
-from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
+from etcdpilot.console.invocation import (
+    CHANGES,
+    ENDPOINTS,
+    FILE,
+    HostListCommand,
+    Invocation,
+    shared,
+)
 
 MEBIBYTE = 2**20
 NOTHING = "Nothing to do: no database has much free space in it. To defragment anyway, pass --all."
 
 
-@click.command()
+@click.command(cls=HostListCommand)
 @shared(FILE, ENDPOINTS)
 @click.option(
     "--member", "names", multiple=True, metavar="NAME", help="Only this member. Can be repeated."

@@ -13,6 +13,7 @@ from etcdpilot.console.invocation import (
     ENDPOINTS,
     FILE,
     OUTPUT,
+    HostListCommand,
     Invocation,
     shared,
 )
@@ -20,7 +21,7 @@ from etcdpilot.console.looking import find_diagnosis, once
 from etcdpilot.model.errors import SpecError
 
 
-@click.command()
+@click.command(cls=HostListCommand)
 @shared(FILE, OUTPUT)
 @click.option(
     "--watch",
@@ -50,8 +51,8 @@ def doctor(
 ) -> None:
     """Find out what is wrong with a cluster, why, and what to do. Changes nothing.
 
-    Works with every etcd cluster. Without a cluster file, pass --endpoints, except on a machine
-    that runs a member. Exits with 1 if a finding has the severity `error` or `critical`."""
+    Works with every etcd cluster. Without a cluster file, pass --host or --endpoints, except on a
+    machine that has a member. Exits with 1 if a finding has the severity `error` or `critical`."""
     from etcdpilot.console import diagnosis as texts
     from etcdpilot.console import documents
 

@@ -11,7 +11,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import ExternalCluster, external_environment
 from etcdpilot.console.invocation import (
-    ENDPOINTS,
+    ENDPOINTS_ONLY,
     FILE,
     Invocation,
     shared,
@@ -26,7 +26,7 @@ from etcdpilot.workflows.selected import SelectedCluster
 
 
 @click.command()
-@shared(FILE, ENDPOINTS)
+@shared(FILE, ENDPOINTS_ONLY)
 @click.option(
     "--for",
     "consumer",

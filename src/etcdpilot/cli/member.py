@@ -20,13 +20,22 @@ from etcdpilot.console.completion import complete_members
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import ExternalCluster, execute_on
 from etcdpilot.console.groups import RenamedOption, Verbs
-from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import (
+    CHANGES,
+    ENDPOINTS,
+    ENDPOINTS_OR_VIA,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.looking import look_at_status
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, waived
 from etcdpilot.console.text import columns
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, Discovery, Dns
+from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.workflows.selected import SelectedCluster, require_records
 
 if TYPE_CHECKING:
@@ -161,7 +170,9 @@ def remove(call: Invocation, name: str) -> None:
 
     chosen, name = choose_member(call, name)
     before = chosen.wanted.members if isinstance(chosen, SelectedCluster) else ()
-    change_members(call, chosen, members.remove(name), partial(texts.removed_text, name), (name,))
+    manager = chosen.manager if isinstance(chosen, ExternalCluster) else PLAIN
+    left_to_do = partial(texts.removed_text, name, manager=manager)
+    change_members(call, chosen, members.remove(name), left_to_do, (name,))
     old = next((each for each in before if each.name == name), None)
     if old is not None and old.extra_names and call.prints_text:
         again = Command("member add {} {}", name, old.host).option("--extra-name", *old.extra_names)
@@ -172,7 +183,7 @@ def remove(call: Invocation, name: str) -> None:
 @click.argument("name", shell_complete=complete_members)
 @click.argument("place", metavar="[HOST]", required=False)
 @click.option("--host", default=None, help="The same as HOST.")
-@shared(FILE, ENDPOINTS, CHANGES)
+@shared(FILE, ENDPOINTS_OR_VIA, CHANGES)
 @ALLOW_REDUCED_REDUNDANCY
 def replace(
     call: Invocation, name: str, place: str | None, host: str | None, reduced_redundancy: bool
@@ -194,7 +205,7 @@ def replace(
 @click.argument("name", shell_complete=complete_members)
 @click.argument("address", metavar="HOST", required=False)
 @click.option("--host", default=None, help="The same as HOST.")
-@shared(FILE, ENDPOINTS, CHANGES)
+@shared(FILE, ENDPOINTS_OR_VIA, CHANGES)
 def update(call: Invocation, name: str, address: str | None, host: str | None) -> None:
     """Give a running member another address. The member list is updated first, then the member is
     restarted with the new address.

@@ -10,7 +10,14 @@ import click
 from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import ExternalCluster
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    HostListCommand,
+    Invocation,
+    shared,
+)
 from etcdpilot.console.looking import look_at_status, run_check
 from etcdpilot.model.advice import Command
 from etcdpilot.workflows.selected import SelectedCluster
@@ -19,7 +26,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
 
 
-@click.command()
+@click.command(cls=HostListCommand)
 @shared(FILE, OUTPUT, ENDPOINTS)
 def status(call: Invocation) -> None:
     """Show the state of every member. Exits with 1 if the cluster is not healthy. Changes

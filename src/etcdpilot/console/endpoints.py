@@ -23,13 +23,15 @@ from etcdpilot.console.selecting import (
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.selection import Selection
+from etcdpilot.model.selection import HostsAsked, Selection
+from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.spec.managers import Manager
     from etcdpilot.workflows.execute import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.opening import ClusterContext
 
@@ -37,6 +39,7 @@ if TYPE_CHECKING:
 
 PASSWORD = "ETCDPILOT_PASSWORD"
 MOST_SHOWN = 4
+ON_HOSTS = "etcdpilot.on_hosts"  # in `Context.meta`
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,12 +55,20 @@ class ExternalCluster:
     state: Path | None = None  # the state directory that belongs to the file
     password_file: str = ""
     described: SelectedCluster | None = None  # that file
+    hosts: HostsAsked = HostsAsked()
+    on_hosts: ClientConfig | None = None  # what was found there
 
     @property
     def urls(self) -> tuple[str, ...]:
         """The endpoints with a scheme, which is optional in etcdctl."""
         scheme = "https" if self.cacert or self.cert else "http"
         return tuple(each if "://" in each else f"{scheme}://{each}" for each in self.endpoints)
+
+    @property
+    def manager(self) -> Manager:
+        from etcdpilot.model.state.installed import manager_of
+
+        return manager_of(replace(self, user=None).config().installed)
 
     def selection(self, of_file: Selection) -> Selection:
         """`of_file` with these options, but without the password."""
@@ -68,6 +79,8 @@ class ExternalCluster:
             cert=self.cert or "",
             key=self.key or "",
             user=(self.user or "").partition(":")[0],
+            hosts=",".join(self.hosts.hosts),
+            identity=self.hosts.identity,
         )
 
     def config(self) -> ClientConfig:
@@ -78,7 +91,11 @@ class ExternalCluster:
         access = ClientAccess(
             self.endpoints, self.cacert or "", self.cert or "", self.key or "", user or ""
         )
-        return config_of(access, password)
+        if self.on_hosts is None:
+            return config_of(access, password)
+        from etcdpilot.workflows.over_ssh import with_given
+
+        return with_given(self.on_hosts, config_of(replace(access, endpoints=()), password))
 
     def log_in(self, connection: ClusterConnection) -> None:
         """Use --user for a cluster whose endpoints and certificates come from a cluster file."""
@@ -155,9 +172,12 @@ def hosts_of(endpoints: Iterable[str]) -> set[str]:
 def choose_cluster(
     file: str | None, state: str | None, external: ExternalCluster
 ) -> SelectedCluster | ExternalCluster:
-    """The first of these that exists: the cluster of --endpoints, of a cluster file, of etcdctl's
-    variables, or one that has a member on this machine."""
+    """The first of these that exists: the cluster of --host, of --endpoints, of a cluster file, of
+    etcdctl's variables, or one that has a member on this machine."""
     variables = from_variables(os.environ)
+    if external.hosts.hosts:
+        select(external.selection(Selection()))
+        return on_hosts(external)
     if external.endpoints:
         select(external.selection(Selection()))
         return external.completed(variables)
@@ -207,6 +227,24 @@ def from_file(
     return chosen
 
 
+def on_hosts(external: ExternalCluster) -> ExternalCluster:
+    """The connections to the hosts last until the command ends."""
+    from etcdpilot.workflows.over_ssh import through_hosts
+
+    ctx = click.get_current_context()
+    if ON_HOSTS not in ctx.meta:
+        found = ctx.with_resource(through_hosts(external.hosts, external.endpoints))
+        ctx.meta[ON_HOSTS] = found
+        places = ", ".join(f"{each.machine.name} ({each.where})" for each in found.installed)
+        own = found.credentials
+        is_used = own is not None and own.certificate and not external.cert
+        with_pair = f", with {own.certificate_file}" if own and is_used else ""
+        print_note(clean(f"Using the etcd of {places}{with_pair}"))
+        for host, why in found.unread_hosts:
+            print_note(clean(f"Going on without {host}: {why}"))
+    return replace(external, on_hosts=ctx.meta[ON_HOSTS])
+
+
 def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
     """The cluster that has a member here. Raises `missing` if there is none, if there are several,
     or if this user cannot use it."""
@@ -226,14 +264,21 @@ def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
         print_note(
             f"Using the etcd of this machine ({found[0].where}): {access.endpoints[0]}{with_pair}"
         )
+        if "listen-client-http-urls" in found[0].options:
+            from etcdpilot.etcd.dialing import by_way_of
+            from etcdpilot.observing.routes import DirectRoutes
+
+            click.get_current_context().with_resource(by_way_of(DirectRoutes(found)))
         return ExternalCluster(access.endpoints, access.cacert, access.cert, access.key)
     if len(found) == 1:
-        missing.advice += (
-            f"\nThere is an etcd on this machine ({found[0].where}). To use it, run this as root, or pass --endpoints,\n"
+        missing.advice = Remedy(
+            f"There is an etcd on this machine ({found[0].where}). To use it, run this as root, or pass --endpoints,\n"
             "--cacert, --cert and --key."
         )
     elif not found:
-        missing.advice += "\nOr pass --endpoints, to use a cluster that something else built."
+        missing.advice += (
+            "\nOr pass --endpoints, or --host for SSH, to use a cluster that something else built."
+        )
     else:
         ways = (f"    --endpoints {endpoints_of(each)[0]}" for each in found[:MOST_SHOWN])
         missing.advice += "\nOr choose one of the clusters that have members on this machine:\n"

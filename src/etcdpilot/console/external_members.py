@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from etcdpilot.console.advice import shown
 from etcdpilot.console.status import summary
 from etcdpilot.libs.identifiers import plain_hex
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.spec.managers import PLAIN, Manager
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import MemberRow, Status
@@ -22,9 +25,11 @@ def replaced_text(name: str, status: Status, steps: int) -> str:
     )
 
 
-def removed_text(name: str, status: Status, steps: int) -> str:
-    on_host = f"The etcd of {name} ends by itself. Disable its service. Rename its data directory before it joins again."
-    return "\n".join([summary(status), on_host, client_urls(status)])
+def removed_text(name: str, status: Status, steps: int, manager: Manager = PLAIN) -> str:
+    after = manager.after_removal(name)
+    if manager.owns_members:
+        return shown(Remedy(summary(status), f"{manager.name} still knows the node.", after))
+    return shown(Remedy(summary(status), after, client_urls(status)))
 
 
 def promoted_text(status: Status, steps: int) -> str:

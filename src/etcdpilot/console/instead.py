@@ -4,49 +4,74 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from etcdpilot.model.advice import Advice, Command, Remedy, mention
-from etcdpilot.model.errors import Refused
-
-ONE_BY_ONE = Remedy(
-    "on one host after the other, the leader last. Before each host, check that all members are healthy:",
-    Command("status"),
-    "Before you stop the leader, give the leadership to another member:",
-    Command("member move-leader"),
-)
-# The keys are beginnings of commands.
-INSTEAD: dict[str, Advice] = {
-    "plan": Remedy("To change the members:", Command("member --help")),
-    "apply": Remedy("To change the members:", Command("member --help")),
-    "up": Remedy(
-        "Start etcd on its hosts, for example with:", Command.shell("systemctl start etcd")
-    ),
-    "down": Remedy(
-        "Stop etcd on its hosts, for example with:", Command.shell("systemctl stop etcd")
-    ),
-    "restart": "Restart etcd " + ONE_BY_ONE,
-    "upgrade": "Take a backup with "
-    + Command("backup save")
-    + ". Then replace etcd's programs "
-    + ONE_BY_ONE,
-    "restore": "Restore the snapshot on every host with `etcdutl snapshot restore`.",
-    "recover quorum": "Start the members that are down on their hosts. If most machines are gone for good, restore a "
-    "snapshot on every host with `etcdutl snapshot restore`.",
-    "pki": Remedy(
-        "Renew certificates with the tool that created them. To see when they expire:",
-        Command("pki status"),
-    ),
-    "backup schedule": Remedy("Take the backups from this machine:", Command("backup schedule")),
-    "backup collect": Remedy("Take a backup from here:", Command("backup save")),
-}
-OTHERWISE = Remedy("To look at this cluster:", Command("status"))
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.model.advice import Command, Remedy, mention
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.cluster import ClientAccess
+from etcdpilot.model.spec.managers import Manager
+from etcdpilot.model.state.installed import manager_of
+from etcdpilot.observing.own_machine import find_own_etcds, members_at
 
 
-def refuse_external(file: Path, command_path: str) -> Refused:
+def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
+    members = Remedy("To change the members:", Command("member --help"))
+    save = Command("backup save") if has_file else Command("backup save FILE")
+    # The keys are beginnings of commands.
+    table = {
+        "plan": members,
+        "apply": members,
+        "up": Remedy("Start etcd on its hosts, for example with:", manager.start),
+        "down": Remedy("Stop etcd on its hosts, for example with:", manager.stop),
+        "restart": Remedy("To restart etcd:", manager.rolling_restart),
+        "upgrade": manager.upgrade,
+        "restore": manager.restoring,
+        "recover quorum": Remedy(
+            "Start the members that are down on their hosts. That loses nothing:",
+            manager.start,
+            "Only if most machines are gone for good, do the following.",
+            manager.recovery,
+        ),
+        "pki": Remedy(
+            manager.renewal or "Renew certificates with the tool that created them.",
+            "To see when they expire:",
+            Command("pki status"),
+        ),
+        "backup schedule": Remedy("Take the backups from this machine:", Command("backup schedule"))
+        if has_file
+        else Remedy("Let cron or a timer run this:", Command("backup save --to URL")),
+        "backup": Remedy("Take a backup from here:", save),
+        "ctl": Remedy("To set the variables for etcdctl:", Command("env")),
+    }
+    found = (text for start, text in table.items() if f"{command} ".startswith(f"{start} "))
+    return next(found, Remedy("To look at this cluster:", Command("status")))
+
+
+def refuse_external(file: Path, access: ClientAccess | None, command_path: str) -> Refused:
     """`command_path` as click has it: "etcdpilot pki renew"."""
     command = command_path.partition(" ")[2]
-    instead = (text for start, text in INSTEAD.items() if f"{command} ".startswith(f"{start} "))
+    endpoints = [Endpoint.parse(each) for each in access.endpoints] if access else []
+    manager = manager_of(members_at(endpoints, find_own_etcds()))
     return Refused(
         f"{mention(command)} needs the hosts of the members, and etcdpilot does not manage them.",
         why=f"{file} says `hosts: {{kind: external}}`, so only etcd itself can be reached.",
-        remedy=next(instead, OTHERWISE),
+        remedy=instead_of(command, manager, has_file=True),
+    )
+
+
+def name_own_etcd(missing: SpecError, command_path: str) -> None:
+    """If there is no cluster file, but something else runs an etcd here, the user means that one.
+    A new cluster would not help."""
+    found = find_own_etcds()
+    if not found:
+        return
+    command, manager = command_path.partition(" ")[2], found[0].manager
+    missing.why = (
+        f"{manager.name} manages the etcd of this machine ({found[0].where}). "
+        f"{mention(command)} is for clusters that etcdpilot manages."
+    )
+    adoption = Remedy("Or let etcdpilot manage it:", Command("adopt HOST… > cluster.yaml"))
+    missing.advice = Remedy(
+        instead_of(command, manager, has_file=False),
+        adoption if manager.can_be_adopted else "",
+        "For another cluster, name its file with -f.",
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
+from dataclasses import replace
 from enum import Enum
 from typing import Any
 
@@ -12,6 +13,7 @@ import click
 from etcdpilot.console.endpoints import PASSWORD, ExternalCluster, choose_cluster, split
 from etcdpilot.console.selecting import select_cluster
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.selection import HostsAsked
 from etcdpilot.workflows.selected import SelectedCluster
 
 Callback = Callable[..., Any]
@@ -53,6 +55,18 @@ class Invocation:
         return choose_cluster(self.file, self.state, self.external)
 
 
+class HostListCommand(click.Command):
+    """It has no arguments of its own, so it also takes `--host A B C`."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        words: list[str] = []
+        for word in args:
+            if words[-2:-1] == ["--host"] and not word.startswith("-"):
+                words.append("--host")
+            words.append(word)
+        return super().parse_args(ctx, words)
+
+
 def shared(*options: Decorator) -> Decorator:
     """Add these options, in this order. The first argument of the command is an `Invocation`."""
 
@@ -72,10 +86,11 @@ def with_invocation(command: Callback) -> Callback:
         before = click.get_current_context().obj
         output = (given.pop("own_output") or before["output"]) if "own_output" in given else None
         access = (given.pop(f"external_{name}", None) for name in ("cacert", "cert", "key", "user"))
+        external = ExternalCluster(split(given.pop("external_endpoints", "")), *access)
         call = Invocation(
             given.pop("own_file", None) or before["file"],
             given.pop("own_state", None) or before["state"],
-            ExternalCluster(split(given.pop("external_endpoints", "")), *access),
+            replace(external, hosts=hosts_asked(given)),
             output == "json",
             given.pop("yes", False),
             given.pop("events", False),
@@ -84,6 +99,16 @@ def with_invocation(command: Callback) -> Callback:
 
     wrapped.__dict__["takes_invocation"] = True
     return wrapped
+
+
+def hosts_asked(given: dict[str, Any]) -> HostsAsked:
+    """Takes the options for SSH out of `given`."""
+    named = given.pop("external_hosts", ())
+    hosts = tuple(dict.fromkeys(split(",".join(named))))
+    identity, accept_new = given.pop("external_identity", ""), given.pop("external_new_keys", False)
+    if (named or identity or accept_new) and not hosts:
+        raise click.UsageError("The host is missing. Name it: --host HOST")
+    return HostsAsked(hosts, identity or "", accept_new)
 
 
 def together(*options: Decorator) -> Decorator:
@@ -108,7 +133,7 @@ FILE = together(
 OUTPUT = click.option(
     "-o", "--output", "own_output", type=click.Choice(["human", "json"]), help="Output format."
 )
-ENDPOINTS = together(
+ENDPOINTS_ONLY = together(
     click.option(
         "--endpoints",
         "external_endpoints",
@@ -130,6 +155,35 @@ ENDPOINTS = together(
         help=f"etcd user. The password is asked for, or read from ${PASSWORD}.",
     ),
 )
+
+
+def over_ssh(name: str) -> Decorator:
+    return together(
+        click.option(
+            name,
+            "external_hosts",
+            multiple=True,
+            metavar="[USER@]HOST[:PORT]",
+            help="Find etcd on this host over SSH, and reach it from there. No cluster file is needed. "
+            "For several hosts, repeat it or use commas.",
+        ),
+        click.option(
+            "--identity",
+            "external_identity",
+            type=EXISTING,
+            help=f"With {name}: file of the SSH key.",
+        ),
+        click.option(
+            "--accept-new-host-keys",
+            "external_new_keys",
+            is_flag=True,
+            help=f"With {name}: accept and record the keys of hosts that are not in known_hosts yet.",
+        ),
+    )
+
+
+ENDPOINTS = together(ENDPOINTS_ONLY, over_ssh("--host"))
+ENDPOINTS_OR_VIA = together(ENDPOINTS_ONLY, over_ssh("--via"))  # if --host means something else
 YES = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 EVENTS = click.option("--events", is_flag=True, help="Print progress as JSON, one object per line.")
 DIFF = click.option(

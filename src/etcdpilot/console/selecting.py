@@ -35,7 +35,14 @@ def select_cluster(
 ) -> SelectedCluster:
     """Find and read the cluster file. Raises SpecError if there is none, or if there are several to
     choose from. Raises Refused if the command `needs_hosts`, but etcdpilot does not manage them."""
-    path = Path(file) if file else find_file()
+    try:
+        path = Path(file) if file else find_file()
+    except NoClusterFile as missing:
+        if not closed_folder(LOCAL_FOLDER):
+            from etcdpilot.console.instead import name_own_etcd
+
+            name_own_etcd(missing, get_current_context().command_path)
+        raise
     wanted, warnings = read(path)
     if path.is_symlink() and is_link_to_cluster(path, wanted):
         path = path.resolve()
@@ -43,7 +50,7 @@ def select_cluster(
     if needs_hosts and not wanted.has_hosts:
         from etcdpilot.console.instead import refuse_external
 
-        raise refuse_external(path, get_current_context().command_path)
+        raise refuse_external(path, wanted.access, get_current_context().command_path)
     usual = default_state(path, wanted.name)
     root = Path(state) if state else usual
     select_file(path, None if root == (default_root() or usual) else root)

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.managers import for_manager
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberStatus
@@ -226,8 +227,8 @@ def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
 def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Rules advise new members whatever the release is. Before 3.4, an upgrade comes first. If
     kubeadm or the like manages the members, they join through it."""
-    first, manager = upgrade_first(evidence), evidence.manager
-    return [replace(x, remedy=workable(manager.corrected(x.remedy), first)) for x in findings]
+    first, fitted = upgrade_first(evidence), for_manager(findings, evidence.manager)
+    return [replace(each, remedy=workable(each.remedy, first)) for each in fitted]
 
 
 def replacing(evidence: ClusterEvidence, name: str) -> Remedy:

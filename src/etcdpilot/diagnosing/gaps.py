@@ -31,12 +31,21 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         if isinstance(host.observed, Unknown):
             yield f"the host of {host.name}: {host.observed.why}"
     yield from evidence.unseen_certificates
-    if not evidence.hosts:
+    if evidence.installed:
+        yield from other_hosts(evidence)
+    elif not evidence.hosts:
         yield "the hosts: this cluster is reached only through its endpoints"
     if len(answering) > 1:
         yield from missing("whether all members hold the same data", answering, "hash")
     if answering:
         yield from deep_gaps(evidence)
+
+
+def other_hosts(evidence: ClusterEvidence) -> Iterator[Advice]:
+    seen = {each.name for each in evidence.installed}
+    others = tuple(x.name for x in evidence.members if x.entry and x.entry.name not in seen)
+    if others:
+        yield f"files and logs of {listed(others)}: pass the hosts of all members with --host"
 
 
 def deep_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:

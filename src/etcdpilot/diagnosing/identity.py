@@ -173,9 +173,11 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
         )
     if not evidence.managed:
         start = f"Start {listed(stopped)}." if stopped else "Start the other members."
-        return Remedy(
-            f"{start} That loses nothing. {keep}".strip(), without_hosts(voters, answering)
-        )
+        last = without_hosts(voters, answering)
+        if evidence.manager.owns_members and Standing.NEVER_STARTED not in voters.values():
+            gone = "Only if most machines are gone for good, do the following."
+            last = Remedy(gone, evidence.manager.recovery)
+        return Remedy(f"{start} That loses nothing. {keep}".strip(), last)
     recover = "If most machines are gone for good: " + Command("recover quorum")
     if len(running) + len(stopped) < quorum.needed:
         return Remedy(

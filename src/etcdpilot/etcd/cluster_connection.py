@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import field, replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd import dialing
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.libs.values import dataclass
 
@@ -44,6 +45,7 @@ class ClientConfig:
     user: str | None = None
     password: str = field(default="", repr=False)
     installed: tuple[InstalledMember, ...] = ()
+    unread_hosts: tuple[tuple[str, str], ...] = ()  # of --host, each with the reason
 
     @property
     def urls(self) -> dict[str, str]:
@@ -182,7 +184,7 @@ class ClusterConnection:
 async def time_to_connect(endpoint: Endpoint, seconds: float) -> float | None:
     """Seconds until a TCP connection was open. None if there was none."""
     began = asyncio.get_running_loop().time()
-    opening = asyncio.ensure_future(asyncio.open_connection(endpoint.host, endpoint.port))
+    opening = asyncio.ensure_future(dialing.connect(endpoint.host, endpoint.port))
     # Wait in short steps. If this process is paused, for example on a busy machine, the pause
     # counts as one step only.
     for _ in range(max(1, round(seconds / WAIT))):
@@ -243,7 +245,7 @@ async def answer_to(request: bytes, endpoint: Endpoint, seconds: float) -> bytes
     listener or an answer."""
     try:
         async with asyncio.timeout(seconds):
-            reader, writer = await asyncio.open_connection(endpoint.host, endpoint.port)
+            reader, writer = await dialing.connect(endpoint.host, endpoint.port)
             try:
                 writer.write(request)
                 return await reader.read(1)

@@ -10,6 +10,7 @@ import ssl
 from contextlib import suppress
 from dataclasses import replace
 
+from etcdpilot.etcd import dialing
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem
@@ -74,7 +75,7 @@ def _context(tls: Tls) -> ssl.SSLContext:
 
 
 async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str | None) -> None:
-    reader, writer = await asyncio.open_connection(
+    reader, writer = await dialing.connect(
         endpoint.host, endpoint.port, ssl=context, server_hostname=name
     )
     try:

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Self
 
+from etcdpilot.etcd import dialing
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs.values import dataclass
 
@@ -83,12 +84,13 @@ class HttpSession:
         to = self.endpoint
         if to.secure and self._context is None:
             raise ValueError("the certificates cannot be used")
-        return await asyncio.open_connection(
+        return await dialing.connect(
             to.host,
             to.port,
             ssl=self._context if to.secure else None,
             server_hostname=(to.name or to.host) if to.secure else None,
             limit=LARGEST,
+            for_http=True,
         )
 
 

@@ -9,7 +9,7 @@ import asyncssh
 
 from etcdpilot.hosts.host_keys import KeyChanged
 from etcdpilot.hosts.login import CONNECT_SECONDS, PASSPHRASE, SshLogin
-from etcdpilot.model.advice import Advice, Command, mention
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.locks import printable
 
@@ -17,7 +17,7 @@ REACHING = (OSError, TimeoutError, asyncssh.Error, asyncssh.KeyImportError, KeyC
 
 
 def unreachable(name: str, login: SshLogin, error: BaseException) -> HostFailed:
-    why, remedy = reason(login, error)
+    why, remedy = (reason if login.has_file else reason_without_file)(login, error)
     return HostFailed(
         name, f"{name} ({place(login)}) could not be reached over SSH.", why=why, remedy=remedy
     )
@@ -28,6 +28,33 @@ def place(login: SshLogin) -> str:
     return (
         f"{user}{login.host}" if login.port in (0, 22) else f"{user}{login.host} port {login.port}"
     )
+
+
+def reason_without_file(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
+    by_hand = "To find out more: " + ssh_line(login)
+    match error:
+        case asyncssh.HostKeyNotVerifiable():
+            return (
+                "Its host key is not in known_hosts.",
+                Remedy(
+                    "Log in once by hand, compare the key and accept it:",
+                    ssh_line(login),
+                    "Or accept the keys of new hosts without a check: pass --accept-new-host-keys.",
+                ),
+            )
+        case asyncssh.PermissionDenied():
+            return (
+                "It accepted none of the SSH keys that were offered.",
+                "Name the private key with --identity PATH, and the login as USER@HOST.\nA key with a passphrase "
+                f"is used through the agent (ssh-add), or with ${PASSPHRASE}.\n" + by_hand,
+            )
+        case socket.gaierror():
+            return (
+                f"The name {login.host} cannot be resolved.",
+                "Correct it, or use the IP address.",
+            )
+        case _:
+            return reason(login, error)
 
 
 def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:

@@ -40,6 +40,7 @@ class SshLogin:
     identity: str = ""
     keys: HostKeys = HostKeys.STRICT
     jump: str = ""
+    has_file: bool = True  # False: the settings come from the command line
 
     @classmethod
     def of(cls, host: str, ssh: Ssh) -> SshLogin:

@@ -11,7 +11,12 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.installed import THIS_MACHINE
 
 # The first directory counts.
-UNITS = ("/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
+UNITS = (
+    "/etc/systemd/system",
+    "/usr/local/lib/systemd/system",
+    "/usr/lib/systemd/system",
+    "/lib/systemd/system",
+)
 LARGEST = 4 << 20
 SCRIPT_SECONDS = 30.0
 

@@ -16,6 +16,10 @@ TAKE_ENDPOINTS = frozenset(
     {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "health", "kv", "member"}
     | {"monitor", "pki status", "recover nospace", "status", "top"}
 )
+# These print settings for other programs, or measure the way from this machine.
+TAKE_NO_HOST = frozenset({"check perf", "dashboard", "env", "monitor"})
+# Their --host is the new host of a member.
+TAKE_VIA = frozenset({"member replace", "member update"})
 TAKE_NO_CLUSTER = frozenset(
     {"adopt", "completion", "confd", "discovery", "explain", "init", "lint", "schema", "version"}
     | {"pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"}
@@ -26,6 +30,15 @@ NOT_FINISHED_BY_APPLY = frozenset(
     {"member add", "member remove", "member replace", "member update", "migrate", "recover quorum"}
     | {"restore", "upgrade", "upkeep run"}
 )
+
+
+@dataclass(frozen=True, slots=True)
+class HostsAsked:
+    """The values of --host, --identity and --accept-new-host-keys."""
+
+    hosts: tuple[str, ...] = ()
+    identity: str = ""
+    accept_new: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +59,8 @@ class Selection:
     verb: str = ""
     arguments: tuple[str, ...] = ()
     options: tuple[tuple[str, str | None, bool], ...] = ()
+    hosts: str = ""  # with commas
+    identity: str = ""
 
     def options_for(self, verb: str, own: tuple[object, ...]) -> list[tuple[str, str]]:
         """What a command with these options of its `own` needs besides them.
@@ -60,7 +75,11 @@ class Selection:
         if names & TAKE_ENDPOINTS:
             options |= {"--endpoints": self.endpoints, "--cacert": self.cacert}
             options |= {"--cert": self.cert, "--key": self.key, "--user": self.user}
-        elif self.endpoints and not self.file:
+            if self.hosts and names & TAKE_NO_HOST:
+                return [("--endpoints", self.endpoints)]
+            options |= {"--via" if verb in TAKE_VIA else "--host": self.hosts}
+            options |= {"--identity": self.identity}
+        elif (self.endpoints or self.hosts) and not self.file:
             return [("-f", "")]
         return [(name, value) for name, value in options.items() if value and name not in own]
 

@@ -56,6 +56,10 @@ async def look_at_external_certificates(
     served = [served_row(port, chain, trusted, now) for port, chain in chains.items()]
     machines = certificates_here(installed, own)
     files = (row for here in machines for row in rows_here(here, served, trusted, now))
+    if renewal := next((here.renewal for here in machines if here.renewal), ""):
+        from etcdpilot.observing.used_certificates import with_remedy
+
+        served = [with_remedy(each, renewal) for each in served]
     return CertificateReport.of(name, now, (*files, *served))
 
 

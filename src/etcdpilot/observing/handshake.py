@@ -13,6 +13,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from etcdpilot.etcd.dialing import certified_name
+from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs import pem
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
@@ -52,6 +54,10 @@ class HandshakeTarget:
     def port(self) -> int:
         parts = urlsplit(self.url)
         return parts.port or (443 if parts.scheme == "https" else 80)
+
+    @property
+    def expected_name(self) -> str:
+        return certified_name(Endpoint(self.host, self.port, True, self.server_name))
 
     @property
     def encrypted(self) -> bool:
@@ -119,7 +125,7 @@ def _no_passphrase() -> str:
 
 async def _speak_tls(target: HandshakeTarget, context: ssl.SSLContext, now: datetime) -> Handshake:
     async with TcpConnection(target.host, target.port, target.source) as connection:
-        session = TlsSession(connection, context, target.server_name or target.host)
+        session = TlsSession(connection, context, target.expected_name)
         try:
             await session.shake_hands()
             await session.settle()
@@ -224,7 +230,7 @@ async def served_chain(
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:
         async with TcpConnection(target.host, target.port, target.source) as connection:
-            session = TlsSession(connection, context, target.server_name or target.host)
+            session = TlsSession(connection, context, target.expected_name)
             try:
                 await session.shake_hands()
             except (ssl.SSLError, Closed):

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 STARTS_ETCD = re.compile(r'/etcd([-.]?v?\d[^/" ]*)?(["\s]|$)')
 PROGRAMS = ("etcd", "k3s", "rke2", "k0s")
-MENTIONS = re.compile("/(?:" + "|".join(PROGRAMS) + ")")
+MENTIONS = re.compile("/(" + "|".join(PROGRAMS) + ")")
 HOSTNAME = "/proc/sys/kernel/hostname"
 POD_LOG = LogSource(pods="/var/log/pods/kube-system_etcd-*/etcd")
 

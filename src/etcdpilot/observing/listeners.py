@@ -8,6 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
 
+from etcdpilot.etcd import dialing
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import client_context, quick_context
@@ -25,7 +26,7 @@ async def certificate_end(
     try:
         context = make_context(own.ca, own.certificate, own.key)
         _, writer = await asyncio.wait_for(
-            asyncio.open_connection(
+            dialing.connect(
                 endpoint.host,
                 endpoint.port,
                 ssl=context,

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
+from etcdpilot.etcd import dialing
 from etcdpilot.etcd.cluster_connection import client_hello
 from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint
 from etcdpilot.hosts.this_machine import LocalMachine
@@ -46,7 +47,7 @@ def access_to(etcd: InstalledMember) -> ClientAccess | None:
     """For a member on this machine. The other members are asked only if this one does not answer:
     the list may be old."""
     endpoints = endpoints_of(etcd)
-    if len(endpoints) > 1 and serves(Endpoint.parse(endpoints[0])):
+    if len(endpoints) > 1 and serves(Endpoint.parse(endpoints[0]), ACCEPT_SECONDS):
         endpoints = endpoints[:1]
     return access_at(endpoints, etcd)
 
@@ -67,10 +68,11 @@ def access_at(endpoints: tuple[str, ...], etcd: InstalledMember) -> ClientAccess
     return ClientAccess(endpoints, authority, certificate, key)
 
 
-def serves(endpoint: Endpoint) -> bool:
+def serves(endpoint: Endpoint, seconds: float) -> bool:
     """A member that waits for its first leader accepts connections, and stays silent."""
+    endpoint = dialing.near(endpoint)
     try:
-        with socket.create_connection((endpoint.host, endpoint.port), ACCEPT_SECONDS) as line:
+        with socket.create_connection((endpoint.host, endpoint.port), seconds) as line:
             line.sendall(client_hello(endpoint) if endpoint.secure else HTTP2_GREETING)
             return line.recv(1) == (b"\x16" if endpoint.secure else b"\0")
     except OSError:

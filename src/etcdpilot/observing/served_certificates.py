@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
+from etcdpilot.etcd.dialing import certified_name
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.model.advice import Remedy
@@ -51,7 +52,7 @@ def port_at(member: str, purpose: Purpose, urls: Sequence[str | Endpoint]) -> It
         Endpoint.parse(url) for url in urls if str(url).startswith("https://") and is_valid(url)
     ]
     if secure:
-        hosts = dict.fromkeys(each.name or each.host for each in secure)
+        hosts = dict.fromkeys(map(certified_name, secure))
         yield MemberPort(member, purpose, secure[0], tuple(hosts))
 
 

@@ -7,6 +7,8 @@ import ssl
 from types import TracebackType
 from typing import Any
 
+from etcdpilot.etcd import dialing
+
 RECORD_BYTES = 65536
 # How long to wait for data after a TLS 1.3 handshake, before the first request. Go's listeners send
 # a ticket, or an alert about our certificate, at once; others may send nothing.
@@ -28,9 +30,7 @@ class TcpConnection:
 
     async def __aenter__(self) -> TcpConnection:
         host, port = self._address
-        self._reader, self._writer = await asyncio.open_connection(
-            host, port, local_addr=self._source
-        )
+        self._reader, self._writer = await dialing.connect(host, port, local_addr=self._source)
         return self
 
     async def __aexit__(

@@ -28,7 +28,7 @@ from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.observing.certificates_here import THIS_MACHINE
 from etcdpilot.observing.client_paths import admission_of
-from etcdpilot.observing.consumers import consumers_in, files_here, is_here, probes_in
+from etcdpilot.observing.consumers import consumers_in, files_here, files_on, is_here, probes_in
 from etcdpilot.observing.evidence import look_at_members
 from etcdpilot.observing.external import require_permission
 from etcdpilot.observing.external_certificates import look_at_external_certificates
@@ -86,14 +86,9 @@ async def diagnose_external_cluster(
             unseen_certificates=report.gaps,
             certificates_at=evidence.now,
         )
-    entrances = {each.url for each in evidence.entrances}  # they may lead to another machine
-    here = [
-        each
-        for each in evidence.members
-        if each.url.startswith("http") and is_here(Endpoint.parse(each.url).host)
-        if each.url not in entrances
-    ]
-    files = dict(files_here())
+    hosts = {x.machine.name: x.machine for x in config.installed if x.machine.is_remote}
+    here = [] if hosts else members_here(evidence)
+    files = {x: files_on(each) for x, each in hosts.items()} or {THIS_MACHINE: dict(files_here())}
     evidence = replace(
         evidence,
         name=name or evidence.name,
@@ -104,10 +99,22 @@ async def diagnose_external_cluster(
         installed=config.installed,
         shown_manager=manager_shown_by_members(evidence.members),
         room=tuple(room_of(here)),
-        consumers=consumers_in(THIS_MACHINE, files),
-        probes=probes_in(THIS_MACHINE, files) if here else (),
+        consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
+        probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
-    return diagnosis_of(evidence)
+    found = diagnosis_of(evidence)
+    unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
+    return replace(found, unchecked=(*unread, *found.unchecked))
+
+
+def members_here(evidence: ClusterEvidence) -> list[MemberEvidence]:
+    entrances = {each.url for each in evidence.entrances}  # they may lead to another machine
+    return [
+        each
+        for each in evidence.members
+        if each.url.startswith("http") and is_here(Endpoint.parse(each.url).host)
+        if each.url not in entrances
+    ]
 
 
 async def ask_members(

@@ -7,9 +7,10 @@ from dataclasses import replace
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.observing.recorded_state import remember_identity
@@ -21,6 +22,8 @@ from etcdpilot.workflows.opening import ClusterContext, LockedContext
 async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
     """A new member, or the next step of one that was added before."""
     known = find(context, name)
+    if known is None:
+        require_own_way(context, Command("member add {}", name))
     if host is None and known is None:
         raise SpecError(
             f"{name} needs a host.",
@@ -48,8 +51,21 @@ async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
     return await joinable(planning.join_plan(await look(context), name, urls), context)
 
 
+def require_own_way(context: ClusterContext, command: Command) -> None:
+    """Refused if members must join through their manager."""
+    manager = manager_of(context.installed)
+    if (steps := manager.steps_for(command)) is not None:
+        raise Refused(
+            f"{manager.name} manages the members of this cluster.",
+            why=f"It would not start a member that was added from here, and no node could join through {manager.name} "
+            "until that member is removed.",
+            remedy=Remedy("Do this instead:", steps),
+        )
+
+
 async def substitute(context: ClusterContext, name: str, host: str | None) -> Plan:
     """An empty member in place of one that is down."""
+    require_own_way(context, Command("member replace {}", name))
     old = find(context, name)
     if old is None:  # an interrupted run has removed it already
         waiting = [each for each in context.wanted.members if not each.advertise_client_urls]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.endpoints import opened
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.units import milliseconds, size
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Measure even if other clients write much, and even if writes become slow.",
 )
-@shared(FILE, ENDPOINTS, OUTPUT)
+@shared(FILE, ENDPOINTS_ONLY, OUTPUT)
 def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     """Measure how fast a cluster writes keys, reads them, and sends events to watches.
 

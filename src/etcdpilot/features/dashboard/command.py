@@ -16,7 +16,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.console.invocation import (
-    ENDPOINTS,
+    ENDPOINTS_ONLY,
     Invocation,
     shared,
 )
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Print a login link for the dashboard that runs already.",
 )
-@shared(ENDPOINTS)
+@shared(ENDPOINTS_ONLY)
 def dashboard(
     call: Invocation, files: tuple[str, ...], port: int | None, allow_changes: bool, new_link: bool
 ) -> None:

@@ -12,7 +12,7 @@ import click
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, from_anywhere, opened
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.invocation import (
-    ENDPOINTS,
+    ENDPOINTS_ONLY,
     FILE,
     Invocation,
     shared,
@@ -50,7 +50,7 @@ def with_export(command: Callback) -> Callback:
 
 
 @monitor.command()
-@shared(FILE, ENDPOINTS)
+@shared(FILE, ENDPOINTS_ONLY)
 @with_export
 @click.option(
     "--export-address",
@@ -104,7 +104,7 @@ def scrape(
 
 
 @monitor.command()
-@shared(FILE, ENDPOINTS)
+@shared(FILE, ENDPOINTS_ONLY)
 @with_export
 def rules(call: Invocation, without_export: bool) -> None:
     """Print alert rules for Prometheus.
@@ -119,7 +119,7 @@ def rules(call: Invocation, without_export: bool) -> None:
 
 
 @monitor.command()
-@shared(FILE, ENDPOINTS)
+@shared(FILE, ENDPOINTS_ONLY)
 @with_export
 def grafana(call: Invocation, without_export: bool) -> None:
     """Print a dashboard for Grafana."""
@@ -130,7 +130,7 @@ def grafana(call: Invocation, without_export: bool) -> None:
 
 
 @monitor.command()
-@shared(FILE, ENDPOINTS)
+@shared(FILE, ENDPOINTS_ONLY)
 @click.option(
     "--listen",
     default=LISTEN,

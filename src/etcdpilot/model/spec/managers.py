@@ -51,9 +51,23 @@ class Manager:
         return False
 
     @property
+    def can_be_adopted(self) -> bool:
+        return self.name == PLAIN.name
+
+    @property
     def serves_only_its_node(self) -> bool:
         """Whether its members accept clients only on the loopback address, by design."""
         return False
+
+    @property
+    def by_design(self) -> frozenset[str]:
+        """The codes of findings that describe how it sets up every cluster."""
+        return frozenset()
+
+    @property
+    def options_place(self) -> str:
+        """Where the options of etcd are changed; empty if that is its unit."""
+        return ""
 
     @property
     def start(self) -> Command:
@@ -86,7 +100,13 @@ class Manager:
         return Remedy(Command("member add NAME HOST"))
 
     def leaving(self, member: Word) -> Remedy:
-        return Remedy(Command("member remove {}", member))
+        return Remedy(Command("member remove {}", member), self.after_removal(member))
+
+    def after_removal(self, member: Word) -> Remedy:
+        return Remedy(
+            f"The etcd of {member} ends by itself. Disable its service. Rename its data directory before it "
+            "joins again."
+        )
 
     def replacement(self, member: Word) -> Remedy:
         return Remedy(self.leaving(member), self.joining)
@@ -146,14 +166,24 @@ class Kubeadm(Manager):
         return Kubeadm(is_stacked=self.is_stacked)
 
     @property
+    def options_place(self) -> str:
+        return (
+            f"The options are in {MANIFESTS}/etcd.yaml, and the kubelet restarts etcd when that file changes. To keep "
+            "them in upgrades, also write them as `etcd.local.extraArgs` into the ConfigMap kubeadm-config."
+        )
+
+    @property
     def owns_members(self) -> bool:
         return self.is_stacked
 
     @property
     def start(self) -> Command:
+        """Without a restart, a kubelet whose API server hangs takes a minute to see the file."""
         if self.parked:
             place = Placeholder("MOVED-MANIFEST") if self.parked == self.LOST else self.parked
-            return Command.shell("mv {} {}/etcd.yaml", place, MANIFESTS)
+            return Command.shell(
+                "mv {} {}/etcd.yaml && systemctl restart {}", place, MANIFESTS, self.unit
+            )
         return Command.shell("systemctl start {}", self.unit)
 
     @property
@@ -193,10 +223,9 @@ class Kubeadm(Manager):
             Command.shell("kubeadm join … --control-plane --certificate-key KEY"),
         )
 
-    def leaving(self, member: Word) -> Remedy:
+    def after_removal(self, member: Word) -> Remedy:
         return Remedy(
-            Command("member remove {}", member),
-            Command.shell("kubectl delete node {}", member),
+            Command.shell("kubectl delete node {}", member) if self.is_stacked else "",
             "If the same machine joins again, copy its data directory first. Then reset it: "
             + Command.shell("kubeadm reset"),
         )
@@ -214,6 +243,8 @@ class Kubeadm(Manager):
             Command.shell(
                 "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/kube-apiserver.yaml {}/", MANIFESTS
             ),
+            Command.shell("systemctl restart {}", self.unit),
+            "Delete each node that is gone for good: " + Command.shell("kubectl delete node NAME"),
         )
 
 
@@ -235,6 +266,17 @@ class K3s(Manager):
     @property
     def join_port(self) -> int:
         return 6443
+
+    @property
+    def by_design(self) -> frozenset[str]:
+        return frozenset({"CONS-003"})  # HTTP has a port of its own
+
+    @property
+    def options_place(self) -> str:
+        return (
+            f"{self.name} writes etcd's configuration at every start. Change `etcd-arg` in "
+            f"/etc/rancher/{self.program}/config.yaml, and restart {self.name}."
+        )
 
     @property
     def has_pod(self) -> bool:
@@ -265,12 +307,15 @@ class K3s(Manager):
         )
 
     def leaving(self, member: Word) -> Remedy:
+        """It removes the member together with its node."""
+        return self.after_removal(member)
+
+    def after_removal(self, member: Word) -> Remedy:
         """A member has the name of its node, and eight hex digits."""
         node = re.sub(r"-[0-9a-f]{8}$", "", member) if isinstance(member, str) else member
         return Remedy(
             Command.shell("kubectl delete node {}", node),
-            f"{self.name} then removes the member. If the same machine joins again, stop {self.name} there, and "
-            f"rename {self.database}.",
+            f"If the same machine joins again, stop {self.name} there, and rename {self.database}.",
         )
 
     @property
@@ -352,6 +397,14 @@ class K0s(Manager):
         return True
 
     @property
+    def by_design(self) -> frozenset[str]:
+        return frozenset({"CLU-024"})  # it advertises the loopback address
+
+    @property
+    def options_place(self) -> str:
+        return "Change `spec.storage.etcd.extraArgs` in k0s.yaml, and restart k0s."
+
+    @property
     def upgrade(self) -> Remedy:
         return Remedy("etcd is part of k0s. Upgrade that, one controller after the other.")
 
@@ -372,9 +425,8 @@ class K0s(Manager):
             Command.shell("k0s start"),
         )
 
-    def leaving(self, member: Word) -> Remedy:
+    def after_removal(self, member: Word) -> Remedy:
         return Remedy(
-            Command("member remove {}", member),
             "If the same machine joins again, stop k0s there, and copy its data directory. Then reset it: "
             + Command.shell("k0s reset"),
         )

@@ -1,0 +1,75 @@
+"""Opens every TCP connection to etcd.
+
+With --host, a command looks at a cluster as its hosts do. A `Detour` then leads all connections of
+the process through SSH, as a proxy would. URLs stay those of the members, in code and in messages.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Protocol
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
+
+    from etcdpilot.etcd.endpoints import Endpoint
+
+
+class Detour(Protocol):
+    """It runs in a thread of its own."""
+
+    def leads_to(self, host: str, port: int, *, for_http: bool = False) -> tuple[str, int]:
+        """Where the member with this address listens. Its certificate has to name that host."""
+
+    def socket_to(self, host: str, port: int, *, for_http: bool) -> Future[socket.socket] | None:
+        """It fails as a connection from the host would. None: connect directly."""
+
+    def port_to(self, host: str, port: int) -> int | None:
+        """A local port, for gRPC, which opens its own sockets. None: connect directly."""
+
+
+DETOURS: list[Detour] = []
+
+
+@contextmanager
+def by_way_of(detour: Detour) -> Iterator[None]:
+    DETOURS.append(detour)
+    try:
+        yield
+    finally:
+        DETOURS.remove(detour)
+
+
+async def connect(
+    host: str, port: int, *, for_http: bool = False, **options: Any
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Like `asyncio.open_connection`. `for_http`: not for gRPC; some members have a port for
+    each."""
+    if not DETOURS:
+        return await asyncio.open_connection(host, port, **options)
+    there = DETOURS[-1].leads_to(host, port, for_http=for_http)
+    if options.get("server_hostname") == host:
+        options["server_hostname"] = there[0]
+    opening = DETOURS[-1].socket_to(host, port, for_http=for_http)
+    if opening is None:
+        return await asyncio.open_connection(*there, **options)
+    return await asyncio.open_connection(sock=await asyncio.wrap_future(opening), **options)
+
+
+def certified_name(endpoint: Endpoint) -> str:
+    """The host that the certificate at this endpoint has to name."""
+    if endpoint.name or not DETOURS:
+        return endpoint.name or endpoint.host
+    return DETOURS[-1].leads_to(endpoint.host, endpoint.port)[0]
+
+
+def near(endpoint: Endpoint) -> Endpoint:
+    """Where this machine connects to reach it."""
+    port = DETOURS[-1].port_to(endpoint.host, endpoint.port) if DETOURS else None
+    if port is None:
+        return endpoint
+    return replace(endpoint, host="127.0.0.1", port=port, name=certified_name(endpoint))

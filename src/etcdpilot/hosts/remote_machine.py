@@ -1,0 +1,165 @@
+"""The files of a host over SSH, for finding an etcd that something else has installed there.
+
+Commands select their cluster before they start an event loop, and some start several. So the SSH
+connections live in a thread of their own. What is read from a host stays in memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+import threading
+from collections.abc import Coroutine, Iterable
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any, TypeVar
+
+import asyncssh
+
+from etcdpilot.hosts.login import SshLogin
+from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost, pump
+from etcdpilot.hosts.this_machine import LARGEST, UNITS
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.state.locks import printable
+
+Value = TypeVar("Value")
+
+# $1 a mark that no file contains, $2 a pattern for the units to send, or nothing, then the paths.
+# Each part is: the mark, the path, NUL, the content. A folder has its names, each ended by NUL.
+SEND = rf"""
+mark=$1 pattern=$2
+shift 2
+send() {{
+    case $1 in
+    */) [ -d "$1" ] || return 0
+        printf '%s%s\0' "$mark" "$1"
+        for each in "$1"* "$1".[!.]*; do [ -e "$each" ] && printf '%s\0' "${{each##*/}}"; done ;;
+    *) [ -f "$1" ] || return 0
+        printf '%s%s\0' "$mark" "$1"
+        head -c {LARGEST} -- "$1" ;;
+    esac
+}}
+for path; do send "$path"; done
+[ -n "$pattern" ] || exit 0
+set -- {" ".join(UNITS[:-1])}
+[ {UNITS[-1]} -ef {UNITS[-2]} ] || set -- "$@" {UNITS[-1]}
+for folder; do grep -lsE -- "$pattern" "$folder"/*.service "$folder"/*.service.d/*.conf; done |
+    while IFS= read -r path; do
+        case $path in *.conf) path=${{path%.d/*}} ;; esac
+        for folder; do
+            unit=$folder/${{path##*/}}
+            [ -c "$unit" ] && printf '%s%s\0' "$mark" "$unit"
+            for file in "$unit" "$unit".d/*.conf; do send "$file"; done
+        done
+    done
+exit 0
+"""
+
+
+class SshThread:
+    """An event loop that runs beside those of the command."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.new_event_loop()
+        threading.Thread(target=self._loop.run_forever, daemon=True).start()
+
+    def begin(self, work: Coroutine[Any, Any, Value]) -> Future[Value]:
+        return asyncio.run_coroutine_threadsafe(work, self._loop)
+
+    def stop(self) -> None:
+        self._loop.call_soon_threadsafe(self._loop.stop)
+
+
+class RemoteMachine:
+    """`units`: a pattern for the services that matter. They come with the first files. The methods
+    raise HostFailed, and must not be called from `thread`."""
+
+    is_remote = True
+
+    def __init__(self, login: SshLogin, thread: SshThread, units: str) -> None:
+        self.name, self._thread, self._units = login.host, thread, units
+        self.host = SshHost(login.host, login)
+        self._files: dict[str, bytes | None] = {}
+        self._carrying: set[asyncio.Task[None]] = set()
+
+    def expect(self, paths: Iterable[str]) -> None:
+        wanted = [x for x in dict.fromkeys(paths) if x.startswith("/") and x not in self._files]
+        wanted = [each for each in wanted if "\0" not in each]
+        if not wanted and not self._units:
+            return
+        mark = os.urandom(16).hex()
+        reading = self._run("looking for etcd", SEND, mark, self._units, *wanted)
+        parts = (each.partition(b"\0") for each in reading.result().split(mark.encode())[1:])
+        sent = {path.decode(errors="surrogateescape"): content for path, _, content in parts}
+        self._files |= dict.fromkeys(wanted) | sent
+        self._units = ""
+
+    def read(self, path: str) -> bytes:
+        self.expect((path,))
+        content = self._files.get(path)
+        if content is None or path.endswith("/"):
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
+        return content
+
+    def names(self, folder: str) -> frozenset[str]:
+        self.expect((f"{folder}/",))
+        listed = (self._files.get(f"{folder}/") or b"").decode(errors="surrogateescape")
+        return frozenset(filter(None, listed.split("\0")))
+
+    def unit_files(self) -> list[str]:
+        self.expect(())
+        sent = [path for path, content in self._files.items() if content is not None]
+        units = (path for folder in UNITS for path in sent if path.startswith(f"{folder}/"))
+        return [each for each in units if each.endswith((".service", ".conf"))]
+
+    async def run(self, doing: str, script: str, *arguments: str) -> bytes:
+        return await asyncio.wrap_future(self._run(doing, script, *arguments))
+
+    def _run(self, doing: str, script: str, *arguments: str) -> Future[bytes]:
+        shell = self.host.shell
+        return self._thread.begin(
+            shell.run(doing, script, *arguments, patience=LOOK_SECONDS, changes=False)
+        )
+
+    async def socket_to(self, host: str, port: int) -> socket.socket:
+        """Connected to this address, as the host sees it. Runs in `thread`. Unlike a tunnel's
+        port, it fails as the connection there has failed."""
+        try:
+            there, to = await (await self.host.shell.open()).open_connection(host, port)
+        except asyncssh.ChannelOpenError as error:
+            raise as_of_socket(error.reason) from error
+        except (HostFailed, asyncssh.Error) as error:
+            raise OSError(f"the SSH connection to {self.name} was lost") from error
+        ours, theirs = socket.socketpair()
+
+        async def carry() -> None:
+            reader, writer = await asyncio.open_connection(sock=ours)
+            try:
+                with suppress(OSError, asyncssh.Error):
+                    await asyncio.gather(pump(reader, to), pump(there, writer))
+            finally:
+                writer.close()
+                to.close()
+
+        task = asyncio.create_task(carry())
+        self._carrying.add(task)
+        task.add_done_callback(self._carrying.discard)
+        return theirs
+
+    async def close(self) -> None:
+        await self.host.close()
+        for task in self._carrying:
+            task.cancel()
+        await asyncio.gather(*self._carrying, return_exceptions=True)
+
+
+def as_of_socket(reason: str) -> OSError:
+    """sshd passes on only the words of its operating system."""
+    for number in (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ETIMEDOUT):
+        if reason == os.strerror(number):
+            return OSError(number, reason)
+    if "name" in reason.lower():
+        return socket.gaierror(socket.EAI_NONAME, printable(reason))
+    return OSError(printable(reason))

@@ -1,0 +1,180 @@
+"""`--host` on hosts with sshd and systemd, where something else has installed etcd. The same
+commands also run on the hosts themselves."""
+
+import json
+import re
+import shlex
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from lab.forking import ETCDPILOT
+from lab.probes import until
+from tests.extent import LONG, only_long
+from tests.hosts.distributions import UNITS, build_k0s, build_rancher
+from tests.hosts.foreign_layouts import (
+    ETCDADM,
+    KUBEADM,
+    MANIFEST,
+    SERVICES,
+    build,
+    clear,
+    state_of,
+)
+from tests.hosts.site import Site
+from tests.hosts.test_adopted_certificates import redate
+from tests.hosts.test_adopting import ETCD, NEW
+
+ROOT = Path(__file__).parents[2]
+OF_A_BUSY_MACHINE = {"CLU-012", "CLU-013", "CLU-019", "CLU-020", "DISK-002", "HOST-001", "HOST-002"}
+ON_LOOPBACK = replace(
+    ETCDADM,
+    files={
+        x: re.sub("{address}(:2379,https://127.0.0.1)?", "127.0.0.1", text).replace(
+            "{cluster}", "etcd-1=https://127.0.0.1:2380"
+        )
+        for x, text in ETCDADM.files.items()
+    },
+)
+
+
+def selecting(hosts, user=""):
+    return "--host", ",".join(user + host.address for host in hosts)
+
+
+def wait_until_healthy(site, hosts):
+    until(lambda: site.run("status", *selecting(hosts), code=None).returncode == 0, 120)
+
+
+def problems(printed):
+    found = json.loads(printed)["findings"]
+    return [x for x in found if x["severity"] != "info" and x["rule"] not in OF_A_BUSY_MACHINE]
+
+
+def problems_over_ssh(site, hosts):
+    return problems(site.run("doctor", *selecting(hosts), "-o", "json", code=None).stdout)
+
+
+def lines_of(finding):
+    return [each["line"] for each in finding["commands"]]
+
+
+def finding_about(site, hosts, where):
+    return until(lambda: [x for x in problems_over_ssh(site, hosts) if where in x["where"]], 60)[0]
+
+
+def run_there(host, *words):
+    if host.run(f"test -x {ETCDPILOT}", check=False).returncode:
+        host.share(Path(sys.base_prefix), ROOT, Path(sys.prefix))
+    return host.run(f"cd /root; {shlex.join((str(ETCDPILOT), *words))}", check=False)
+
+
+def test_a_user_with_sudo_reaches_an_etcd_on_the_loopback_address(three_hosts, tmp_path):
+    host, without_etcd, _ = three_hosts.hosts
+    build([host], ON_LOOPBACK, ETCD[NEW])
+    site, as_admin = Site(three_hosts, tmp_path), selecting([host], "admin@")
+    wait_until_healthy(site, [host])
+    before = state_of(host)
+
+    assert not problems(site.run("doctor", *as_admin, "-o", "json", code=None).stdout)
+    site.run("kv", "put", "a", "1", *as_admin)
+    assert "1 key" in site.run("backup", "save", "saved.db", *as_admin).stdout
+    assert "defragment etcd-1" in site.run("defrag", "--all", "--yes", *as_admin).stdout
+    assert state_of(host) == before
+    key = host.read("/etc/etcd/pki/server.key").splitlines()[1].encode()
+    ours = [x for top in (tmp_path, three_hosts.home) for x in top.rglob("*") if x.is_file()]
+    assert ours and not [each for each in ours if key in each.read_bytes()]
+
+    said = site.run("status", *selecting([host], "clerk@"), code=5).stderr
+    assert "clerk may not become root without a password" in said
+    said = site.run("doctor", *selecting([without_etcd]), code=2).stderr
+    assert f"No etcd was found on {without_etcd.address}." in said
+
+    host.run("systemctl stop etcd")
+    assert problems_over_ssh(site, [host])[0]["severity"] == "critical"
+
+
+def test_a_dead_node_of_kubeadm_is_removed_and_joins_through_kubeadm(three_hosts, tmp_path):
+    hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
+    build(hosts, KUBEADM, ETCD[NEW])
+    wait_until_healthy(site, hosts)
+    said = site.run("doctor", "--host", *(host.address for host in hosts), code=None).stdout
+    assert f"etcdpilot doctor {shlex.join(selecting(hosts))} --deep" in said
+
+    hosts[2].power_cut()
+    lines = lines_of(finding_about(site, hosts, "control-plane-3"))
+    remove = f"etcdpilot member remove control-plane-3 {shlex.join(selecting(hosts))}"
+    assert lines[:2] == [remove, "kubectl delete node control-plane-3"]
+    assert "kubeadm join" in lines[-1] and not [each for each in lines if "replace" in each]
+    said = site.run(
+        "member", "replace", "control-plane-3", "--via", hosts[0].address, code=3
+    ).stderr
+    assert "kubeadm manages the members" in said
+    assert lines[1] in site.run(*shlex.split(remove)[1:], "--yes").stdout
+    assert len(site.json_output("member", "list", *selecting(hosts))) == 2
+
+
+def test_a_node_of_kubeadm_is_found_without_its_manifest_and_with_expired_certificates(
+    three_hosts, tmp_path
+):
+    hosts, site = three_hosts.hosts[:1], Site(three_hosts, tmp_path)
+    build(hosts, KUBEADM, ETCD[NEW])
+    wait_until_healthy(site, hosts)
+    said = run_there(hosts[0], "restart").stderr
+    assert "kubeadm manages the etcd of this machine" in said and "etcdpilot up" not in said
+
+    hosts[0].run(f"mv {MANIFEST} /etc/kubernetes/")
+    until(lambda: not hosts[0].pids("etcd"), 60)
+    redate(hosts, KUBEADM, [KUBEADM.client[0], *(x for x, _ in KUBEADM.certificates)], -1)
+    here = problems(run_there(hosts[0], "doctor", "-o", "json").stdout)
+    for found in (here, problems_over_ssh(site, hosts)):
+        lines = [line for each in found for line in lines_of(each)]
+        assert "kubeadm certs renew etcd-server" in lines
+        assert "kubeadm certs renew apiserver-etcd-client" in lines
+
+
+@pytest.mark.parametrize("program", ["k3s", "k0s", pytest.param("rke2", marks=only_long)])
+def test_embedded_etcd_is_healthy_and_gets_the_advice_of_its_distribution(
+    three_hosts, tmp_path, program
+):
+    hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
+    if program == "k0s":
+        build_k0s(hosts, ETCD[NEW])
+    else:
+        build_rancher(hosts, program, ETCD[NEW], "/srv/rke2" if program == "rke2" else "")
+    wait_until_healthy(site, hosts)
+
+    until(lambda: not problems_over_ssh(site, hosts), 60)
+    until(
+        lambda: site.run("status", *selecting(hosts), code=None).stdout.count(" voting ") == 2, 60
+    )
+    until(lambda: not problems(run_there(hosts[1], "doctor", "-o", "json").stdout), 60)
+    if LONG:
+        until(lambda: not problems_over_ssh(site, hosts[1:2]), 60)
+        site.run("backup", "save", "saved.db", *selecting(hosts[1:2]))
+        site.run("defrag", "--all", "--yes", *selecting(hosts))
+
+    hosts[2].run(f"systemctl stop {UNITS[program]}")
+    lines = lines_of(finding_about(site, hosts[:2], "h3"))
+    assert ("k0s start" if program == "k0s" else "kubectl delete node h3") in lines
+
+
+@only_long
+def test_every_layout_of_a_service_is_found(three_hosts, tmp_path):
+    hosts, site = three_hosts.hosts[:1], Site(three_hosts, tmp_path)
+    for layout in SERVICES:
+        build(hosts, layout, ETCD[NEW])
+        wait_until_healthy(site, hosts)
+        clear(hosts)
+
+
+@only_long
+def test_a_host_that_forwards_no_connections_is_reached_directly(three_hosts, tmp_path):
+    (outside, inside, _), site = three_hosts.hosts, Site(three_hosts, tmp_path)
+    for host, layout in ((outside, ETCDADM), (inside, ON_LOOPBACK)):
+        build([host], layout, ETCD[NEW])
+        host.run("sed -i '1i AllowTcpForwarding no' /etc/ssh/sshd_config; systemctl restart ssh")
+    wait_until_healthy(site, [outside])
+    assert "AllowTcpForwarding" in site.run("status", *selecting([inside]), code=5).stderr
