@@ -55,7 +55,9 @@ def inputs(states: str, *, newcomer: str = "") -> PlanningInput:
         )
         for entry in entries
     )
-    listed = tuple(RosterEntry(each.name or str(each.id), each.peer_urls, ()) for each in entries)
+    listed = tuple(
+        RosterEntry(each.name or str(each.id), each.peer_urls, each.client_urls) for each in entries
+    )
     wanted = external_cluster("old", ClientAccess(("http://10.0.0.1:2379",)), listed)
     if newcomer:
         wanted = with_newcomer(wanted, newcomer, (URLS[newcomer],))

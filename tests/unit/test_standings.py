@@ -5,15 +5,19 @@ from dataclasses import replace
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.model.etcd.answers import Header, MemberStatus
-from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep
-from etcdpilot.model.reports.evidence import MemberEvidence
+from etcdpilot.model.reports.evidence import MemberEvidence, MemberMetrics, with_reports
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
+from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.standing import Port, Signs, Standing, standings
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.unreachable import NoAnswer
+from etcdpilot.observing.members import first_inquiry
 from etcdpilot.planning.checks.proof import broken_promise
 from tests.unit.doctor_evidence import cluster_evidence
 
@@ -128,3 +132,20 @@ def test_a_member_that_its_peers_are_connected_to_is_not_to_be_replaced(signs, c
     findings = diagnose(replace(evidence, members=(silent, *others)))
     [down] = (each for each in findings if each.rule == "CLU-004")
     assert str(down.remedy).count("etcdpilot member replace") == commands
+
+
+def test_a_leader_that_has_just_died_is_down_although_a_status_still_names_it():
+    follower = MemberMetrics(0.0, connected=(("1", False),), member_id="2")
+    assert with_reports(CLOSED, ANSWER.leader, (), (READS,)).is_connected
+    dead = with_reports(CLOSED, ANSWER.leader, (follower,), (READS,))
+    assert standings({"a": dead, "b": READS, "c": READS})["a"] is Standing.DOWN
+
+
+def test_a_member_that_starts_after_the_cluster_was_found_is_not_out_of_reach():
+    peers = ("http://192.0.2.1:2380",)
+    roster = Roster("1", (RosterEntry("d", peers, (), id="4", is_learner=True),))
+    started = MemberEntry(4, "d", peers, ("http://192.0.2.1:2379",), True)
+    found = first_inquiry(
+        roster, EtcdObservation(Known((started,)), ()), RecordedState("t", "1", ())
+    )
+    assert found.standings == {"d": Standing.NEVER_STARTED}

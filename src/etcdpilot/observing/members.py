@@ -412,7 +412,13 @@ def first_inquiry(
 ) -> Inquiry:
     """What the answers and the hosts say, without further questions."""
     processes = {name: host.value.runs for name, host in hosts if isinstance(host, Known)}
-    signs = first_signs(known_members(roster, observed, recorded), observed, entrances)
+    # Of a member that has started since the cluster was found, there is no address to ask at yet.
+    late = {each.name for each in roster.entries if not each.client_urls}
+    entries = {
+        name: replace(entry, client_urls=()) if name in late else entry
+        for name, entry in known_members(roster, observed, recorded).items()
+    }
+    signs = first_signs(entries, observed, entrances)
     return Inquiry(
         {name: replace(each, has_process=processes.get(name)) for name, each in signs.items()},
         entrances,

@@ -126,7 +126,9 @@ def with_reports(
         for each in pages
         if each.member_id != own_id and (each.connected or each.has_leader is False)
     ]
-    reports += [
+    # Only without metrics: a status may name a leader that has just died, while the read beside it
+    # has waited for the election.
+    reports = reports or [
         True for x in others if x.answer and x.proves_quorum and x.answer.leader == member_id
     ]
     signs = replace(signs, is_connected=any(reports) if reports else None)
