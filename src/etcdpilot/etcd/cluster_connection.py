@@ -182,7 +182,16 @@ class ClusterConnection:
 
 
 async def time_to_connect(endpoint: Endpoint, seconds: float) -> float | None:
-    """Seconds until a TCP connection was open. None if there was none."""
+    """Seconds until a TCP connection to a listener was open. None if there was none."""
+    try:
+        took = await connect_once(endpoint, seconds)
+    except OSError:
+        return None
+    return took if not endpoint.behind or await listens_behind(endpoint, seconds) else None
+
+
+async def connect_once(endpoint: Endpoint, seconds: float) -> float:
+    """Open a TCP connection, and close it. The seconds until it was open, or OSError."""
     began = asyncio.get_running_loop().time()
     opening = asyncio.ensure_future(dialing.connect(endpoint.host, endpoint.port))
     # Wait in short steps. If this process is paused, for example on a busy machine, the pause
@@ -194,13 +203,13 @@ async def time_to_connect(endpoint: Endpoint, seconds: float) -> float | None:
     opening.cancel()
     try:
         _, writer = await opening
-    except (asyncio.CancelledError, OSError):
-        return None
+    except asyncio.CancelledError:
+        raise TimeoutError from None
     took = asyncio.get_running_loop().time() - began
     writer.close()
     with suppress(OSError):
         await writer.wait_closed()
-    return took if not endpoint.behind or await listens_behind(endpoint, seconds) else None
+    return took
 
 
 async def listens_behind(endpoint: Endpoint, seconds: float) -> bool:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.etcd.cluster_connection import WAIT, TlsCredentials
+from etcdpilot.etcd.cluster_connection import TlsCredentials, connect_once
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, get
 from etcdpilot.etcd.tls_context import client_context
@@ -46,20 +46,12 @@ class PeerAnswer:
 
 async def knock(endpoint: Endpoint, seconds: float) -> Port:
     """HANGS for every port that accepts the connection, because nothing is sent."""
-    opening = asyncio.ensure_future(asyncio.open_connection(endpoint.host, endpoint.port))
-    # If this process is paused on a busy machine, the pause counts as one step only.
-    for _ in range(max(1, round(seconds / WAIT))):
-        await asyncio.wait((opening,), timeout=WAIT)
-        if opening.done():
-            break
-    opening.cancel()
     try:
-        _, writer = await opening
+        await connect_once(endpoint, seconds)
     except ConnectionRefusedError:
         return Port.REFUSES
-    except (asyncio.CancelledError, OSError):
+    except OSError:
         return Port.NO_CONNECTION
-    writer.close()
     return Port.HANGS
 
 
