@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.model.addresses import host_part
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.certificates import (
     CLIENT_AUTHORITY,
     PEER_AUTHORITY,
@@ -171,7 +172,7 @@ def names_of(member: MemberSpec) -> tuple[str, ...]:
 def leaf_name(spec: ClusterSpec, member: MemberSpec) -> str:
     if spec.tls.profile is Profile.SHARED:
         return shared_common_name(spec)
-    return spec.tls.subject.common_name or member.name
+    return spec.tls.subject.common_name or plain_name(member.name)
 
 
 def hosts_in(urls: tuple[str, ...]) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
-from etcdpilot.planning.checks.adopted import expired_peer_refusals
+from etcdpilot.planning.checks.adopted import expired_peer_refusals, is_untouched
 from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
 from etcdpilot.planning.checks.files import with_files, without
 from etcdpilot.rendering.running import options_in_force
@@ -39,6 +39,20 @@ def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]
         renewed[name] = hot
         rest[name] = without(files, hot)
     return with_files(renewed), with_files(rest)
+
+
+def renewals_of_leaving(inputs: PlanningInput) -> Files:
+    """For voters that leave, and whose certificates do not last until then: after an interruption,
+    the quorum may need them for months."""
+    wanted, hosts = inputs.wanted, inputs.observed.reachable
+    leaving = (inputs.observed.membership.voters - wanted.names) & hosts.keys()
+    files = {
+        name: renewals(inputs.files[name], name, inputs)
+        for name in sorted(leaving)
+        if not is_untouched(wanted, hosts[name])
+        and any(is_ending(facts, inputs.now) for _, facts in hosts[name].certificates)
+    }
+    return with_files(files)
 
 
 def renewals(files: tuple[FileSpec, ...], name: str, inputs: PlanningInput) -> tuple[FileSpec, ...]:
@@ -109,7 +123,7 @@ def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 def expiry_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
     """A member that restarts needs new connections to its peers, so all certificates must be valid.
 
-    Certificates of members that leave are not renewed.
+    Those of members that have left by then do not matter.
     """
     steps = tuple(steps)
     yield from expired_peer_refusals(inputs, steps)

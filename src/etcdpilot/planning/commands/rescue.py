@@ -22,7 +22,7 @@ from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOper
 from etcdpilot.model.steps.steps import InstallBinaries, StartMembers, Step, StopMembers, WriteFiles
 from etcdpilot.planning.checks.adopted import expired_originals, is_untouched
 from etcdpilot.planning.checks.certificates import authority_names, operator_due
-from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_warnings
+from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_warnings, once_others_run
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.given import no_other_signer
@@ -111,9 +111,7 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
         yield AdvanceCaRotation(names, RotationPhase.RESCUING)
     elif why := operator_due(inputs):
         yield IssueOperatorCertificate(why)
-    running = [
-        name for name, host in observed.reachable.items() if name in wanted.names and host.runs
-    ]
+    running = [name for name in rescued(inputs) if observed.reachable[name].runs]
     if stopping := tuple(name for name in running if name in files or newer_bundle(inputs, name)):
         yield StopMembers(stopping, because=DARK)
     if adopted := tuple(name for name in files if is_untouched(wanted, observed.reachable[name])):
@@ -123,10 +121,8 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
     lost = lost_data(inputs)
     silent = tuple(
         name
-        for name in observed.reachable
-        if name in wanted.names
-        and name not in lost
-        and (name in stopping or not answers(name, observed))
+        for name in rescued(inputs)
+        if name not in lost and (name in stopping or not answers(name, observed))
     )
     if silent:
         yield StartMembers(silent)
@@ -136,15 +132,28 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
         yield from updates_due(inputs)
 
 
+def rescued(inputs: PlanningInput) -> tuple[str, ...]:
+    """Also voters that an interrupted change was to remove, if the others have no quorum without
+    them."""
+    wanted, observed = inputs.wanted, inputs.observed
+    leaving = observed.membership.voters - wanted.names
+    is_needed = not once_others_run({*lost_data(inputs), *leaving}, observed).holds
+    return tuple(
+        name
+        for name, host in observed.reachable.items()
+        if name in wanted.names
+        or (is_needed and name in leaving and not is_untouched(wanted, host))
+    )
+
+
 def every_file(inputs: PlanningInput) -> Files:
     """All files with certificates. An adopted member that does not use those of etcdpilot yet gets
     everything that it needs for them."""
     return {
         name: inputs.files[name]
-        if is_untouched(inputs.wanted, host)
+        if is_untouched(inputs.wanted, inputs.observed.reachable[name])
         else files_of_kind(inputs, name, AuthorityBundle, *LEAF)
-        for name, host in inputs.observed.reachable.items()
-        if name in inputs.wanted.names
+        for name in rescued(inputs)
     }
 
 

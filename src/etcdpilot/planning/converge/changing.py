@@ -21,7 +21,7 @@ from etcdpilot.planning.checks.certificates import authority_steps
 from etcdpilot.planning.checks.data import data_elsewhere, lost_data
 from etcdpilot.planning.checks.files import all_changes, without
 from etcdpilot.planning.checks.last_runs import as_it_was, behind, files_as_they_were, releases
-from etcdpilot.planning.checks.lifetimes import ABOUT_TO_EXPIRE, renewals_first
+from etcdpilot.planning.checks.lifetimes import ABOUT_TO_EXPIRE, renewals_first, renewals_of_leaving
 from etcdpilot.planning.checks.versions import install_steps, preparing_steps
 from etcdpilot.planning.converge.encryption import (
     needs_tls_migration,
@@ -75,7 +75,7 @@ def change(before: PlanningInput) -> Iterator[Step]:
 
     yield from authority_steps(before)
     renewed, changes = renewals_first(changes, before)
-    if renewed:
+    if renewed := renewed | renewals_of_leaving(before):
         yield WriteFiles(tuple(renewed.items()), because=ABOUT_TO_EXPIRE)
 
     if migrates:
