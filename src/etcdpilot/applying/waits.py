@@ -61,7 +61,7 @@ async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator
                 known_since = (known_since or now) if explains(lasting, silent, context) else None
                 yield waiting_for(names, silent, why.causes, observed)
             if known_since is not None and now - known_since >= why.stands:
-                raise did_not_start(why.causes, why.todos)
+                raise did_not_start(why.causes, why.todos, context)
             overdue = now - began - context.wanted.abilities.start_seconds
             if overdue > 0 and for_data is None:
                 for_data = await time_for_data(context, *silent)
@@ -69,6 +69,7 @@ async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator
                 raise did_not_start(
                     {name: why.causes.get(name) or reason(observed, name) for name in silent},
                     why.todos,
+                    context,
                 )
             await context.clock.sleep(pause)
             pause = min(pause * 1.3, LONGEST_PAUSE)
@@ -199,12 +200,21 @@ def reason(observed: EtcdObservation, name: str) -> str:
     return status.why
 
 
-def did_not_start(causes: dict[str, str], todos: Iterable[Advice]) -> ClusterFailed:
+def did_not_start(
+    causes: dict[str, str], todos: Iterable[Advice], context: StepContext
+) -> ClusterFailed:
+    leaving = tuple(name for name in causes if name in context.wanted.former_names)
+    without_them = Remedy(
+        f"If {', '.join(leaving)} cannot be repaired, and the others have no quorum, continue with those:",
+        Command("recover quorum").option("--lost", *leaving),
+    )
     return ClusterFailed(
         f"{', '.join(causes)} did not start in time.",
         why="\n".join(f"{name}: {why}." for name, why in causes.items()),
         remedy=Remedy(
-            *dict.fromkeys(todos), "Solve this, then run the same command again to continue."
+            *dict.fromkeys(todos),
+            "Solve this, then run the same command again to continue.",
+            without_them if leaving else "",
         ),
     )
 

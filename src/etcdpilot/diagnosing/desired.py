@@ -18,6 +18,7 @@ from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.steps import StartMembers
@@ -62,10 +63,13 @@ def refused(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     ailing = [each.name for each in evidence.members if not standing(each, evidence).works]
     obstacles = [obstacle(name, evidence) for name in ailing]
+    # A member that is yet to join has no finding.
+    absent = (
+        x.name for x in evidence.members if isinstance(evidence.entries, Known) and not x.entry
+    )
+    is_explained = bool(set(ailing).difference(absent) or raised(evidence))
     for refusal in evidence.desired.plan.refusals:
-        if refusal in obstacles or (
-            refusal.invariant in FOLLOWING and (ailing or raised(evidence))
-        ):
+        if refusal in obstacles or (refusal.invariant in FOLLOWING and is_explained):
             continue
         yield refusal_finding(refusal)
 

@@ -144,7 +144,22 @@ async def promote(context: ClusterContext) -> Plan:
 
 async def move(context: ClusterContext, name: str, host: str) -> Plan:
     member = require(context, name)
-    return planning.move_plan(await look(context), member.name, peer_urls(member, host))
+    inputs, urls = await look(context), peer_urls(member, host)
+    plan = planning.move_plan(inputs, member.name, urls)
+    if plan.refusals and await listens_at(urls, member.name, context):
+        return planning.move_plan(inputs, member.name, urls, listens_there=True)
+    return plan
+
+
+async def listens_at(urls: tuple[str, ...], name: str, context: ClusterContext) -> bool:
+    """Whether these URLs only correct an outdated entry of the member list."""
+    from etcdpilot.diagnosing.peer_urls import real_peer_url
+    from etcdpilot.model.etcd.comparison import Effort
+    from etcdpilot.observing.evidence import look_at_members
+
+    evidence = await look_at_members(context.connection, effort=Effort.NONE)
+    real = (real_peer_url(each, evidence) for each in evidence.members if each.name == name)
+    return any(str(url) in urls for url in real)
 
 
 async def look(context: ClusterContext) -> PlanningInput:

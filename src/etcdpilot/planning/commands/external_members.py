@@ -7,12 +7,13 @@ until then the others need no more members for a majority than before.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, RosterEntry
 from etcdpilot.model.spec.external import external_member
 from etcdpilot.model.state.membership import MemberState
@@ -123,7 +124,9 @@ def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -
     return adding_plan(inputs, [*leave(inputs, name), AddLearner(name, peer_urls)])
 
 
-def move_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:
+def move_plan(
+    inputs: PlanningInput, name: str, peer_urls: tuple[str, ...], *, listens_there: bool = False
+) -> Plan:
     """The others look for it at the new address from then on, so it must be spared until it
     listens there."""
     if not inputs.entries:
@@ -132,12 +135,12 @@ def move_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> P
     if entry.is_at(peer_urls):
         return plan_of(inputs)
     step = UpdateMember(name, as_hex(entry.id), peer_urls)
-    return plan_of(inputs, [step], move_refusals(inputs, name))
+    return plan_of(inputs, [step], move_refusals(inputs, name, listens_there=listens_there))
 
 
-def move_refusals(inputs: PlanningInput, name: str) -> Iterator[Refusal]:
+def move_refusals(inputs: PlanningInput, name: str, *, listens_there: bool) -> Iterator[Refusal]:
     states = inputs.observed.membership
-    meanwhile = stopped((name,), states.directly_reached).quorum
+    meanwhile = stopped(() if listens_there else (name,), states.directly_reached).quorum
     if inputs.entries[name].is_learner:
         yield Refusal(
             f"{name} is a learner, and its address cannot be changed now.",
@@ -162,12 +165,14 @@ def adding_plan(inputs: PlanningInput, steps: Iterable[Step]) -> Plan:
     return replace(found, refusals=(*found.refusals, *unhealthy_refusals(found.steps)))
 
 
-def unhealthy_refusals(steps: Iterable[PlannedStep]) -> Iterator[Refusal]:
-    """etcd accepts a new member only while every voter answers."""
+def unhealthy_refusals(steps: Sequence[PlannedStep]) -> Iterator[Refusal]:
+    """etcd accepts a new member only while every voter answers. So of several lost members, none
+    can be replaced before the others have left."""
+    is_replacement = any(isinstance(each.step, RemoveMember) for each in steps)
     for each in steps:
         before = each.relies_on
         failed = {name: why for name, why in before.unusable.items() if why.has_failed}
-        down = list(failed)
+        down = tuple(failed)
         if isinstance(each.step, AddLearner) and before.quorum.holds and down:
             yield Refusal(
                 f"{each.step.member} cannot be added now.",
@@ -175,6 +180,12 @@ def unhealthy_refusals(steps: Iterable[PlannedStep]) -> Iterator[Refusal]:
                 Remedy(
                     f"Start {down[0]} on its host, or replace it:",
                     Command("member replace {}", down[0]),
+                )
+                if len(down) == 1 and not is_replacement
+                else Remedy(
+                    f"Start {listed(down)}. Remove each member that is lost, then run this again, and add the "
+                    "removed ones afterwards:",
+                    *(Command("member remove {}", name) for name in down),
                 ),
                 "I4",
             )

@@ -99,12 +99,20 @@ def quorum_refusals(inputs: PlanningInput, lost: tuple[str, ...]) -> Iterator[Re
     voters = observed.membership.voters or frozenset(dict(inputs.recorded.member_ids))
     have = [name for name in survivors.members if name in voters - lost_data(inputs).keys()]
     if voters and len(have) > len(voters) // 2:
+        # An interrupted change may have removed these already.
+        leaving = [name for name in have if name not in inputs.wanted.names]
         yield Refusal(
             f"{listed(tuple(have))} still have their data, and they are a majority.",
             f"{len(have)} of {len(voters)} voters; {len(voters) // 2 + 1} are needed. If they start, no data is lost.",
             Remedy(
                 "Start them:",
                 Command("apply"),
+                Remedy(
+                    f"If {listed(tuple(leaving))} cannot take part any more, continue with the others:",
+                    recover.option("--lost", *leaving),
+                )
+                if 0 < len(leaving) < len(have)
+                else "",
                 "If the data of one is damaged, leave it out:",
                 recover.plus("--lost NAME"),
             ),

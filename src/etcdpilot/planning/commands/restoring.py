@@ -337,10 +337,12 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
             f"the cluster file, and follow these steps:\n"
             + Remedy(replace(first, down=()).steps(restore.lost), UPGRADE_FIRST)
         )
-    elif restore.lost and not restore.started:
+    elif not restore.started and (
+        lost := tuple(x for x in restore.lost if x in inputs.wanted.names)
+    ):
         yield (
-            f"The cluster continues without {listed(restore.lost)}. When you have a new machine:\n      "
-            + Command("member replace {} HOST", restore.lost[0])
+            f"The cluster continues without {listed(lost)}. When you have a new machine:\n      "
+            + Command("member replace {} HOST", lost[0])
         )
     yield from source.accepted_loss
     if inputs.begun and source.old_logs is None:

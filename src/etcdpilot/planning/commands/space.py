@@ -127,7 +127,12 @@ def safe_revision(statuses: dict[str, MemberStatus], keep: int) -> int:
 
 
 def defrag_steps(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator[Step]:
-    members = inputs.observed.membership.names  # without a load balancer
+    known = inputs.observed.membership
+    members = known.names  # without a load balancer
+    if known.quorum.is_complete:
+        # One that is to be replaced on its own host answers under its name. The proof does not see
+        # its pause, which is as safe as that of any other while all answer.
+        members |= {plain_name(name) for name in known.voters}
     for name in leader_last(members & reasons.keys(), inputs):
         yield from hand_over(name, inputs)
         yield DefragmentMember(name, reasons[name])

@@ -16,6 +16,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, Text
+from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import data_elsewhere
@@ -33,11 +34,14 @@ class PeerScheme(Enum):
     HTTPS = "https"
 
 
-def peer_schemes(inputs: PlanningInput) -> dict[str, PeerScheme]:
-    """The scheme that each voter uses; for one that does not run, from the member list."""
+def peer_schemes(inputs: PlanningInput, *, leaving: bool = False) -> dict[str, PeerScheme]:
+    """The scheme of each voter that stays, or else of each that is `leaving`; for one that does not
+    run, from the member list."""
     found = {}
     for name, entry in inputs.entries.items():
-        if name not in inputs.wanted.names or name not in inputs.observed.membership.voters:
+        if (
+            name in inputs.wanted.names
+        ) is leaving or name not in inputs.observed.membership.voters:
             continue
         host = inputs.observed.reachable.get(name)
         if host is None or not host.runs:
@@ -62,6 +66,12 @@ def needs_tls_migration(inputs: PlanningInput) -> bool:
         # If the voters do not run, it is unknown whether they had certificates.
         found = {name: how for name, how in found.items() if is_running(name, inputs)}
     return any(how is not goal(inputs) for how in found.values())
+
+
+def are_replaced_voters_behind(inputs: PlanningInput) -> bool:
+    """Whether all voters are replaced, and one of them uses the other scheme."""
+    schemes = () if peer_schemes(inputs) else peer_schemes(inputs, leaving=True).values()
+    return any((how is PeerScheme.HTTPS) is not inputs.wanted.encrypted for how in schemes)
 
 
 def goal(inputs: PlanningInput) -> PeerScheme:
@@ -137,12 +147,14 @@ def steps_after_transition(
 
 def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """Members cannot join meanwhile, because they would need both schemes. They can leave."""
-    if not needs_tls_migration(inputs):
+    if not needs_tls_migration(inputs) and not are_replaced_voters_behind(inputs):
         return
     towards = "https" if inputs.wanted.encrypted else "http"
     observed, names = inputs.observed.membership, inputs.wanted.names
     later = {each.name for each in out_of_reach(inputs) if not each.retire}
-    absent = names - observed.names - later
+    # A voter that leaves waits for those, and would keep the old scheme meanwhile.
+    is_waiting = any(observed.state_of(x) is MemberState.VOTING for x in observed.names - names)
+    absent = names - observed.names - (set() if is_waiting else later)
     if joining := sorted(absent | (names & observed.learners)):
         yield Refusal(
             f"The cluster cannot change to {towards} while {', '.join(joining)} joins.",
@@ -153,14 +165,14 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             ),
             "I4",
         )
-    if data_elsewhere(inputs.wanted, inputs.observed):
+    if places := data_elsewhere(inputs.wanted, inputs.observed):
         yield Refusal(
             f"The cluster cannot change to {towards} while data moves to another directory.",
             "Each member would need both changes at once.",
             Remedy(
-                "Make the two changes one after the other. Undo the change of paths.data or of tls.mode, and run:",
+                f"Make the two changes one after the other. Set paths.data back to {min(places.values())}, and run:",
                 Command("apply"),
-                "Then make this change again, and repeat the command.",
+                "Then change paths.data again, and repeat the command.",
             ),
             "I4",
         )

@@ -196,7 +196,8 @@ def occupied_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"{member.name} cannot join on {member.host} while {old} is a member there.",
                 "Both would use the same service or the same data directory.",
                 Remedy(
-                    f"Remove {member.name} from the cluster file until {old} is removed. To remove it:",
+                    f"Choose another host for {member.name}, or leave it out of the cluster file until {old} is "
+                    f"removed. To remove {old}:",
                     Command("apply --remove {}", old),
                     f"If {member.name} is only a new name for {old}, keep its peer URL as it was.",
                 ),

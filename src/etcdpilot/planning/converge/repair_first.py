@@ -18,7 +18,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Directory, TlsMode
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.steps.member_steps import MoveLeader, RemoveMember
+from etcdpilot.model.steps.member_steps import MoveLeader, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.general_checks import plan_of
@@ -35,7 +35,7 @@ from etcdpilot.planning.converge.members import leave
 from etcdpilot.planning.converge.membership import removal_warnings
 
 WHOLE = "whole"  # if waived, a plan may end with its repair although the rest would be safe
-REPAIR_FIRST = "These steps only deal with members that are down. The other changes of the cluster file are planned afterwards."
+REPAIR_FIRST = "These steps only deal with members that are down or missing. The other changes are planned afterwards."
 
 
 def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
@@ -55,7 +55,7 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
 
 
 def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan | None:
-    """The steps before a running voter is given up, if they repair. That removal needs a
+    """The steps before a running voter is given up, if they repair or add one. That removal needs a
     confirmation which only `apply` takes, and `apply` is refused until the repair is done."""
     head: list[Step] = []
     for step in steps:
@@ -67,7 +67,9 @@ def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan 
     if head and isinstance(head[-1], MoveLeader):
         head.pop()
     if not any(
-        isinstance(each, RemoveMember) and each.member in leaving_down(inputs) for each in head
+        isinstance(each, PromoteLearner)
+        or (isinstance(each, RemoveMember) and each.member in leaving_down(inputs))
+        for each in head
     ):
         return None
     warnings = (*removal_warnings(inputs, tuple(head)), REPAIR_FIRST)
