@@ -176,6 +176,7 @@ def fault(user, name, pick):
                 )
             if name == "wipe":
                 machine.data = {path: data for path, data in machine.data.items() if "." in path}
+                world.promises.forget_destroyed(world.machines.values())
         case "lose":
             user.say(f"the host of {who} is lost")
             world.power_off(machine)

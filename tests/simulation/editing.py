@@ -23,7 +23,13 @@ def restore_host(user, document, names):
             member["host"] = hosts[names[0]]
 
 
+def set_data_path(user, document, names):
+    document["hosts"]["paths"]["data"] = names[0]
+
+
 EDITS = {
+    r"one after the other. Set paths.data back to (\S+), and run": set_data_path,
+    r"Choose another host for (\S+), or leave it out of the cluster file": remove_members,
     r"take the other change back: .*tls\.mode to (\w+)": set_mode,
     r"take the other change back: .*etcd\.version to ([\d.]*\d)": set_release,
     r"restore its old host in the cluster file, then run:\s+etcdpilot member replace (\S+)": restore_host,

@@ -23,6 +23,10 @@ def lost_hosts(user):
     return [each for each in user.members if not user.world.machines[each["host"]].is_on]
 
 
+def has_data_left(user):
+    return any(any(each.data.values()) for each in user.world.machines.values() if each.is_on)
+
+
 # Only a person can answer these, and the output asks them.
 QUESTIONS = (
     Ending(
@@ -58,6 +62,20 @@ QUESTIONS = (
         "ca-key-of-adopted-cluster",
         "The state directory is lost, and the host with the CA key has left. Where is that key?",
         lambda user, problem: "state lost" in user.notes and "ca-key.pem was not found" in problem,
+    ),
+    Ending(
+        "nothing-left",
+        "No host has data, and the backups were lost with the state directory. Is there a copy?",
+        lambda user, _: "state lost" in user.notes and not has_data_left(user),
+    ),
+    Ending(
+        "certificate-of-replaced-member",
+        "The quorum needs a replaced member whose given certificate has expired. Who signs another?",
+        lambda user, problem: (
+            user.site.variant.tls == "given"
+            and "(old) did not start" in problem
+            and printed(user, r"\(old\): its peer certificate expired")
+        ),
     ),
     Ending(
         "backups-or-auth",

@@ -91,7 +91,10 @@ def filled_in(user, words):
         case ("pki", "import", *rest):
             others = (word for word in rest if word not in ("--ca", "CA.crt", "FILE", "FILES…"))
             return ("pki", "import", *user.site.signed_files, *others)
-    host = user.spare_hosts()[0]
+    spare = user.spare_hosts()
+    host = user.chosen_hosts[words] = next(
+        (x for x in spare if x == user.chosen_hosts.get(words)), spare[0]
+    )
     return tuple(host if word == "HOST" else word for word in words)
 
 

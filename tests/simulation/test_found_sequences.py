@@ -1,6 +1,8 @@
 """The shortest forms of random sequences that once ended in a dead end."""
 
-from tests.simulation.actions import edit, fault
+import pytest
+
+from tests.simulation.actions import DAY, edit, fault
 from tests.simulation.health import why_unhealthy
 from tests.simulation.sequence import followable, settle
 from tests.simulation.variants import HOSTS, OLD_PATCHED
@@ -125,3 +127,81 @@ def test_a_check_of_writes_that_fails_at_a_stopped_member_says_how_to_start_it(b
     user = begin()
     fault(user, "stop", 0)
     assert ("up",) in followable(user, user.type("recover nospace"))
+
+
+def test_of_two_lost_members_of_an_external_cluster_one_leaves_before_the_other_is_replaced(begin):
+    user = begin(origin="external", tls="given", members=5, selection="--endpoints")
+    fault(user, "wipe", 0)
+    fault(user, "wipe", 3)
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_an_outdated_peer_url_is_corrected_while_another_member_is_down(begin):
+    user = begin(origin="external", tls="off", selection="--endpoints")
+    user.type(f"member update etcd-0 --host {HOSTS[3]}")
+    fault(user, "wipe", 1)
+    assert user.type(f"member update etcd-0 --host {HOSTS[4]}").code == 3
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_a_missing_member_joins_although_the_removal_of_another_is_not_confirmed(begin):
+    user = begin()
+    fault(user, "wipe", 0)
+    fault(user, "lose", 2)
+    user.type("recover quorum --lost etcd-2")
+    user.type("member remove etcd-0")
+    settle(user, hosts_return=False)
+    assert why_unhealthy(user) == ""
+
+
+def test_an_old_cluster_on_hosts_that_were_left_behind_is_stopped(begin):
+    user = begin()
+    fault(user, "lose", 0)
+    fault(user, "lose", 2)
+    user.type("recover quorum --lost etcd-0 --lost etcd-2")
+    user.type(f"member replace etcd-0 --host {HOSTS[3]}")
+    user.type(f"member replace etcd-2 --host {HOSTS[4]}")
+    settle(user)
+    assert why_unhealthy(user) == ""
+    assert not {HOSTS[0], HOSTS[2]} & {each.machine.address for each in user.world.processes}
+
+
+@pytest.mark.parametrize("repair", ["pki rescue", "pki rescue --new-ca", "up"])
+def test_voters_that_were_to_leave_get_new_certificates_if_the_quorum_needs_them(begin, repair):
+    user = begin(members=5)
+    user.type(" --to ".join(("migrate", *HOSTS[5:8])), killed_at="remove etcd-2")
+    user.world.pass_time(400 * DAY)
+    user.type(repair)
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_a_quorum_is_recovered_without_a_member_that_a_killed_command_has_removed(begin):
+    user = begin()
+    user.type("member remove etcd-1", killed_at=5)
+    fault(user, "wipe", 0)
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_the_only_member_is_not_replaced_in_the_middle_of_a_change_to_http(begin):
+    user = begin(members=1)
+    document = user.site.read()
+    user.site.write(document | {"tls": {"mode": "off"}})
+    user.type("apply", killed_at="configure etcd-0")
+    assert user.type(f"member replace etcd-0 --host {HOSTS[1]}").code == 3
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_a_member_that_is_to_be_replaced_on_its_host_is_defragmented_too(begin):
+    user = begin()
+    fault(user, "stop", 2)
+    fault(user, "fill", 0)
+    fault(user, "stop", 0)
+    user.type("member replace etcd-1")
+    assert "retire" in user.members[1]
+    user.type("recover nospace --keep-revisions 0")
+    assert not any(each.store.is_full for each in user.world.processes)

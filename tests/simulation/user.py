@@ -35,6 +35,7 @@ class User:
         self.notes = set()  # for `endings.py`: what has happened that a known defect needs
         self.export = None  # the file of the last `state export`
         self.unfinished = []  # a command that has asked the user to start etcd, and to repeat it
+        self.chosen_hosts = {}  # by suggestion: a repeated one gets the same host
         self.meanwhile = []  # what happens after each of the next steps, if anything
 
     def say(self, text):
@@ -187,4 +188,5 @@ class User:
         free = [
             host for host in HOSTS[:-1] if host not in taken and self.world.machines[host].is_on
         ]
-        return sorted(free, key=lambda host: bool(self.world.machines[host].files))
+        busy = {each.machine.address for each in self.world.processes}
+        return sorted(free, key=lambda host: (host in busy, bool(self.world.machines[host].files)))

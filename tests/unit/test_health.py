@@ -240,7 +240,7 @@ async def test_a_member_with_a_large_database_gets_more_time_to_start(size, star
         clock=clock,
         connection=None,
         recorded=SimpleNamespace(formed=True, cluster_id="1"),
-        wanted=SimpleNamespace(abilities=OF_SYSTEMD),
+        wanted=SimpleNamespace(abilities=OF_SYSTEMD, former_names=()),
         note_observation=lambda _: None,
     )
     try:

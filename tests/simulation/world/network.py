@@ -10,6 +10,7 @@ from tests.simulation.world import raft, tls
 from tests.simulation.world.machine import Process
 
 DEFAULT_QUOTA = 2 << 30
+SSH_PORT = 22
 
 
 class Listener(NamedTuple):
@@ -84,7 +85,9 @@ class Network:
 
     async def open_connection(self, host, port, *, ssl=None, **_):
         """Certificates are not checked here."""
-        listener = self.listener(host, port)
+        listener, machine = self.listener(host, port), self.world.machines.get(host)
+        if port == SSH_PORT and machine is not None and machine.is_on:
+            return None, Socket(None, None, is_encrypted=True)
         if listener is None:
             raise ConnectionRefusedError(111, "Connection refused")
         if ssl and listener.hangs:

@@ -22,6 +22,13 @@ class Promises:
         self.acknowledged |= 1 << self.writes
         return 1 << self.writes
 
+    def forget_destroyed(self, machines):
+        """After a fault has destroyed the last copy of a write, no command can keep it."""
+        stored = 0
+        for data in (data for each in machines for data in each.data.values() if data):
+            stored |= data.store.writes
+        self.acknowledged &= stored
+
     def begin_recovery(self, old_data):
         self.salvageable, self.old_data = 0, old_data
         self.salvageable = self.to_recover
