@@ -30,6 +30,10 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     for host in evidence.hosts:
         if isinstance(host.observed, Unknown):
             yield f"the host of {host.name}: {host.observed.why}"
+    if evidence.starts:
+        from etcdpilot.diagnosing.starts import start_gaps
+
+        yield from start_gaps(evidence)
     yield from evidence.unseen_certificates
     if evidence.installed:
         yield from other_hosts(evidence)

@@ -74,6 +74,10 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     else:
         found = certificates.among(evidence.findings, found_by(RULES, evidence))
         found = with_causes_first(found, evidence)
+    if evidence.starts:
+        from etcdpilot.diagnosing.starts import with_failed_starts
+
+        found = with_failed_starts(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
     return tuple(

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
@@ -37,6 +38,14 @@ class Driver(ABC):
     @abstractmethod
     async def read(self, path: str) -> bytes:
         """A small file. FileNotFoundError if it is missing."""
+
+    @abstractmethod
+    def start_question(self) -> StartQuestion:
+        """Where its log and its data are."""
+
+    @abstractmethod
+    async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
+        """The output of a shell script that changes nothing, where its log and its data are."""
 
     # Configuring and running.
 

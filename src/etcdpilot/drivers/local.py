@@ -12,11 +12,14 @@ from pathlib import Path
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.listening import listening_here
+from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.releases.local_binaries import version_of
@@ -45,6 +48,13 @@ class LocalDriver(HostDriver):
             return Known(version_of(Path(binaries) / "etcd"))
         except SpecError as error:
             return Unknown(f"{error.what} {error.why}".strip())
+
+    def start_question(self) -> StartQuestion:
+        log = LogSource(file=f"{self.member.paths.config}/etcd.log")
+        return replace(super().start_question(), log=log)
+
+    async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
+        return await LocalMachine().run(doing, script, *arguments)
 
     async def configured_run(self) -> LastRun | None:
         try:

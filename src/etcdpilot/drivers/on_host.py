@@ -16,8 +16,10 @@ from etcdpilot.hosts.interface import Host, HostQuery, Restoration
 from etcdpilot.hosts.listening import Trial
 from etcdpilot.hosts.v2_store import FOUND, MISSING, NONE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
+from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.restoring import RestoreSource
 from etcdpilot.rendering.running import running_options
@@ -60,6 +62,18 @@ class HostDriver(Driver):
 
     async def _look(self, question: HostQuery) -> HostObservation:
         return host_observation(await (await self.host()).look(question), self.member)
+
+    def start_question(self) -> StartQuestion:
+        member = self.member
+        urls = {
+            "initial-advertise-peer-urls": member.advertise_peer_urls,
+            "listen-client-urls": member.listen_client_urls,
+            "listen-peer-urls": member.listen_peer_urls,
+        }
+        options = {name: ",".join(each) for name, each in urls.items()}
+        return StartQuestion(
+            self.name, options, member.paths.data, LogSource(), where="the cluster file"
+        )
 
     async def read(self, path: str) -> bytes:
         content = bytearray()

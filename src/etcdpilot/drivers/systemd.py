@@ -9,7 +9,9 @@ from dataclasses import replace
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import listening, v2_store
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.rendering.unit import unit_path
 
@@ -38,6 +40,15 @@ class SystemdDriver(HostDriver):
             return None
         end = b"\n" if len(parts) > 1 else b""
         return replace(coming, data=b"".join(part + end for part in parts)) if parts else None
+
+    def start_question(self) -> StartQuestion:
+        service = self.member.service
+        log = LogSource(unit=service.unit)
+        return replace(super().start_question(), log=log, host=self.member.host, user=service.user)
+
+    async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
+        host = await self.hosts.ssh(self.name)
+        return await host.shell.run(doing, script, *arguments, changes=False)
 
     async def configured_run(self) -> LastRun | None:
         return None

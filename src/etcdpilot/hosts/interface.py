@@ -18,6 +18,9 @@ from etcdpilot.model.spec.files import FileObservation, FileToWrite
 from etcdpilot.model.state.locks import LockState
 from etcdpilot.model.state.observation import DataObservation, Machine, Process, ServiceObservation
 
+# The lines of Go's stacks, for Python and for `grep -E`. They would hide the panic before them.
+STACK = r"^$|^goroutine [0-9]|^created by |^[^ ]+\(.*\)$|^\s*[^ ]+\.(go|s):[0-9]+( |$)"
+
 
 @dataclass(frozen=True, slots=True)
 class HostQuery:

@@ -11,6 +11,7 @@ import hashlib
 import os
 import platform
 import pwd
+import re
 import signal
 import socket
 import subprocess
@@ -25,7 +26,7 @@ from etcdpilot.files.sudo import caller_in
 from etcdpilot.files.writing import NO_ROOM, no_room, write_private, writing
 from etcdpilot.hosts.data import look_at_data
 from etcdpilot.hosts.freeing import Installation
-from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
+from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery, Restoration
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
     environment_of,
@@ -44,6 +45,7 @@ from etcdpilot.releases.local_binaries import PROCESSOR
 
 STOP_SECONDS = 10.0
 LOG_LINES = 40
+LOG_BYTES = 1 << 18
 MARGINAL_BYTES = 65536
 # Directories that this process has created, some of which the members share.
 MADE_FOR_LOCKS: set[Path] = set()
@@ -442,7 +444,8 @@ def free_bytes(path: Path) -> int:
 def last_lines(log: Path) -> tuple[str, ...]:
     try:
         with log.open("rb") as file:
-            file.seek(max(0, log.stat().st_size - MARGINAL_BYTES))
-            return tuple(file.read().decode(errors="replace").splitlines()[-LOG_LINES:])
+            file.seek(max(0, log.stat().st_size - LOG_BYTES))
+            lines = file.read().decode(errors="replace").splitlines()
+        return tuple(line for line in lines if not re.search(STACK, line))[-LOG_LINES:]
     except OSError:
         return ()

@@ -12,7 +12,7 @@ import stat
 from collections import defaultdict
 
 from etcdpilot.hosts.data import data_seen, is_foreign
-from etcdpilot.hosts.interface import HostFacts, HostQuery
+from etcdpilot.hosts.interface import STACK, HostFacts, HostQuery
 from etcdpilot.hosts.inventory import CONFIGURATION, DESCRIBE, FIND, POD_PROCESS, PROPERTIES
 from etcdpilot.hosts.processes import started
 from etcdpilot.model.addresses import is_address
@@ -25,10 +25,11 @@ from etcdpilot.releases.local_binaries import ARCHITECTURES
 # files whose text is needed, $6 `log` to print the log of an active unit too, $7 addresses of
 # peers, $8 the marker; then the files.
 LOOK = (
-    DESCRIBE
-    + CONFIGURATION
-    + POD_PROCESS
-    + r"""
+    (
+        DESCRIBE
+        + CONFIGURATION
+        + POD_PROCESS
+        + r"""
 say() { printf '%s\0' "$@"; }
 manifest=''
 case $1 in /*) manifest=$1 ;; esac
@@ -72,7 +73,8 @@ pid=${shown#*MainPID=}
 pid=${pid%%[!0-9]*}
 case $log:$shown in
 :*ActiveState=active*) ;;
-*FragmentPath=/*) say log "$(journalctl -q -o cat --no-pager -n 40 -u "$unit" 2>/dev/null)" ;;
+*FragmentPath=/*)
+    say log "$(journalctl -q -o cat --no-pager -n 2000 -u "$unit" 2>/dev/null | grep -avE '@STACK@' | tail -n 40)" ;;
 esac
 
 if [ "${pid:-0}" -gt 0 ] && exe=$(readlink "/proc/$pid/exe"); then
@@ -90,8 +92,8 @@ else
 fi
 
 """
-    + FIND
-    + r"""
+        + FIND
+        + r"""
 [ -e "$data" ] && say there yes
 for ready in "$data.restoring/ready/mark" "$data/member.restoring/ready/mark"; do
     [ -f "$ready" ] && say prepared "$(cat -- "$ready")"
@@ -134,7 +136,10 @@ say sums ''
 sha256sum -z -- "$@" 2>/dev/null
 exit 0
 """
-).replace("@PROPERTIES@", PROPERTIES)
+    )
+    .replace("@PROPERTIES@", PROPERTIES)
+    .replace("@STACK@", STACK)
+)
 
 
 def arguments(question: HostQuery) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ server/storage/wal of etcd, unchanged from 3.4 to 3.7.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from google_crc32c import extend
@@ -19,6 +19,7 @@ from google_crc32c import extend
 HEAD = 256  # enough bytes of a file: those before the first entry are about 80
 METADATA, ENTRY, STATE, CHECKSUM, SNAPSHOT = 1, 2, 3, 4, 5
 BEFORE_ENTRIES = (METADATA, CHECKSUM, SNAPSHOT)
+OF_MEMBERS = b"\x08\x01"  # how an entry begins that changes the members
 
 
 def owner(head: bytes) -> tuple[str, str]:
@@ -128,6 +129,8 @@ class WalSummary:
     committed: int = 0
     checksum: int = 0
     end: int = 0
+    snapshots: list[tuple[int, int]] = field(default_factory=list)  # term, index
+    changes: list[tuple[int, bytes]] = field(default_factory=list)  # index, raft's ConfChange
 
 
 def read_log(content: bytes) -> WalSummary:
@@ -150,15 +153,19 @@ def read_log(content: bytes) -> WalSummary:
                 log.unbroken_from = index
             log.last_entry = index
             log.position = (number(data, 2), log.last_entry)
+            if data.startswith(OF_MEMBERS):
+                change = numbers_and_texts(data).get(4)
+                log.changes += [(index, change)] if isinstance(change, bytes) else []
         elif kind == SNAPSHOT:
-            log.position = max(log.position, (number(data, 2), number(data, 1)))
+            log.snapshots.append((number(data, 2), number(data, 1)))
+            log.position = max(log.position, log.snapshots[-1])
         elif kind == STATE:
             log.term, log.vote, log.committed = number(data, 1), number(data, 2), number(data, 3)
     return log
 
 
-def number(message: bytes, field: int) -> int:
-    found = numbers_and_texts(message).get(field, 0)
+def number(message: bytes, key: int) -> int:
+    found = numbers_and_texts(message).get(key, 0)
     return found if isinstance(found, int) else 0
 
 

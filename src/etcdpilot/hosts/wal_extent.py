@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from itertools import pairwise
 from pathlib import Path
 
 from etcdpilot.hosts.wal import ENTRY, number, numbers_and_texts, read_log, records
@@ -57,6 +58,17 @@ def ends_properly(content: bytes, end: int) -> bool:
         return True
     record_end = end + 8 + int.from_bytes(content[end : end + 7], "little")
     return -(-written // SECTOR) * SECTOR < record_end or len(content) < record_end
+
+
+def is_torn(content: bytes, end: int, file_size: int) -> bool:
+    """Whether etcd takes the offset `end` for the end of the log, and goes on: the record there is
+    missing, or has a sector that was not written."""
+    start, length = end + 8, int.from_bytes(content[end : end + 7], "little")
+    if start + length > file_size:
+        return not any(last_entry_after(content, end))
+    borders = (start, *range(start - start % SECTOR + SECTOR, start + length, SECTOR))
+    sectors = (content[at:until] for at, until in pairwise((*borders, start + length)))
+    return not all(map(any, sectors))
 
 
 def has_all_entries_after(directory: Path, index: int) -> bool:

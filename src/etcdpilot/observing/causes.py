@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.reports.starts import StartFault
 
 
 class Outlook(Enum):
@@ -28,6 +29,7 @@ class Cause:
     sentence: str
     todo: Advice
     outlook: Outlook = Outlook.LASTS
+    fault: StartFault = StartFault.OTHER
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,8 @@ class FoundCause:
     sentence: str = ""
     todo: Advice = ""
     outlook: Outlook = Outlook.LASTS
+    fault: StartFault = StartFault.OTHER
+    values: tuple[str, ...] = ()  # the groups of the pattern
 
 
 CHECK_SERVICE = (
@@ -77,11 +81,13 @@ CAUSES = (
         r"bind: address already in use",
         "its port is taken by another program: {0}",
         "Stop the other program, or give the member other ports in the cluster file.",
+        fault=StartFault.PORT,
     ),
     Cause(
         r"listen tcp (\S+): bind: cannot assign requested address",
         "its host does not have the address {1}",
         "Correct `address` of the member in the cluster file.",
+        fault=StartFault.OPTION,
     ),
     Cause(
         r"x509: certificate is valid for (.+?), not ([^\s\"]+)",
@@ -109,14 +115,17 @@ CAUSES = (
         + " writes the right one.",
     ),
     Cause(
-        r"private key does not match public key",
+        r"private key does not match public key|private key type does not match",
         "its key does not belong to its certificate",
         APPLY,
+        fault=StartFault.CERTIFICATE,
     ),
     Cause(
-        r"tls: failed to find any PEM data",
+        r"tls: failed to find any PEM data|tls: failed to parse|x509: malformed|tls: found a certificate rather"
+        r"|tls: failed to find .*PEM",
         "a file of its certificates or keys is empty or damaged",
         APPLY,
+        fault=StartFault.CERTIFICATE,
     ),
     Cause(
         r"remote error: tls: (?:bad|unknown) certificate",
@@ -125,11 +134,12 @@ CAUSES = (
         Outlook.HIDES_ANOTHER,
     ),
     Cause(
-        r"no space left on device",
+        r"no space left on device|disk quota exceeded",
         "its disk is full",
         "Free space on the disk of the data directory. If only etcd's own quota is used up: "
         + Command("recover nospace")
         + ".",
+        fault=StartFault.DISK_FULL,
     ),
     Cause(
         r"permission denied",
@@ -137,13 +147,20 @@ CAUSES = (
         "Run "
         + Command("apply")
         + ". If you have created the file yourself, change its owner to the user that etcd runs as.",
+        fault=StartFault.PERMISSION,
     ),
     Cause(
         r"expected IP in URL for binding \((.+?)\)",
         "it cannot listen on {1}, which is a name and not an address",
         "Write IP addresses into the `listen-…-urls` of the member.",
+        fault=StartFault.OPTION,
     ),
-    Cause(r"member count is unequal", "its list of members differs from the cluster's", APPLY),
+    Cause(
+        r"member count is unequal|unmatched member while checking PeerURLs|PeerURLs: no match found",
+        "its list of members differs from the cluster's",
+        APPLY,
+        fault=StartFault.MEMBER_LIST,
+    ),
     Cause(
         r"discovery: size key (?:is bad|not found)",
         "its discovery token has no valid size; make a new token",
@@ -193,12 +210,19 @@ CAUSES = (
         r"has already been bootstrapped",
         "the cluster already has this member, but the data of the member is gone",
         REPLACE,
+        fault=StartFault.LOST_DATA,
     ),
-    Cause(r"couldn't find local name \"(.+?)\"", "{1} is not in its initial cluster", APPLY),
+    Cause(
+        r"couldn't find local name \"(.+?)\"",
+        "{1} is not in its initial cluster",
+        APPLY,
+        fault=StartFault.OPTION,
+    ),
     Cause(
         r"--initial-cluster has (.+?) but missing from --initial-advertise-peer-urls",
         "its peer URLs do not match: {1}",
         APPLY,
+        fault=StartFault.OPTION,
     ),
     Cause(
         r"cluster ID mismatch",
@@ -206,11 +230,13 @@ CAUSES = (
         "If you do not need the member's data, replace the member with an empty one: "
         + Command("member replace NAME")
         + ".",
+        fault=StartFault.OTHER_CLUSTER,
     ),
     Cause(
         r"invalid value \\?\"(.+?)\\?\" for (\S+?):",
         "{1} is not a valid value of {2}",
         OPTIONS,
+        fault=StartFault.OPTION,
     ),
     Cause(
         r"rejected connection",
@@ -223,19 +249,27 @@ CAUSES = (
         r"flag provided but not defined: -+(\S+)",
         "this etcd does not have the option {1}",
         OPTIONS,
+        fault=StartFault.OPTION,
     ),
     Cause(
         r"conflicting environment variable \"(\S+)\"",
         "{1} is set in the environment and as a flag",
         "Remove it from the environment file that you wrote yourself.",
+        fault=StartFault.OPTION,
     ),
-    Cause(r"permanently removed from the cluster", "it was removed from the cluster", REPLACE),
+    Cause(
+        r"permanently removed from the cluster|removed self from cluster|I've been removed",
+        "it was removed from the cluster",
+        REPLACE,
+        fault=StartFault.REMOVED,
+    ),
     Cause(
         r"incompatible with current running cluster",
         "its version does not work with that of the cluster",
         "Run "
         + Command("upgrade VERSION")
         + ". It upgrades one minor release at a time by itself.",
+        fault=StartFault.RELEASE,
     ),
     Cause(
         r"lookup (\S+).*(?:no such host|server misbehaving)",
@@ -249,23 +283,89 @@ CAUSES = (
     ),
     Cause(
         r"tocommit\(",
-        "its data is older than what it had acknowledged; replace the member with an empty one",
+        "it has lost its data, or has older data than it had acknowledged",
         REPLACE,
+        fault=StartFault.LOST_DATA,
     ),
     Cause(
-        r"walpb: crc mismatch|invalid database|cannot use none as id",
-        "its data is damaged; replace the member with an empty one",
-        REPLACE,
+        r"walpb: crc mismatch|wal: crc mismatch|cannot use none as id|wal: max entry size limit|wal: file not found"
+        r"|wal: conflicting metadata|wal: snapshot not found|wal: slice bounds out of range|failed to read WAL"
+        r"|read wal error|proto: Record: |for field Type|state.commit .* is out of range",
+        "its WAL is damaged",
+        REPLACE + " " + WITHOUT_QUORUM,
+        fault=StartFault.WAL,
     ),
     Cause(
-        r"freepages: failed to get all reachable pages|Page expected to be|bbolt\.\(\*DB\)\.freepages",
+        r"snap: crc mismatch|snap: empty snapshot|failed to recover from snapshot|recovered store from snapshot error",
+        "its snapshot file is damaged",
+        REPLACE + " " + WITHOUT_QUORUM,
+        fault=StartFault.SNAPSHOT,
+    ),
+    Cause(
+        r"freepages: failed to get all reachable pages|Page expected to be|invalid database|signal SIGBUS"
+        r"|file size too small|failed to unmarshal mvccpb.KeyValue|cannot unmarshal event|found data inconsistency",
         "its database is damaged",
         REPLACE + " " + WITHOUT_QUORUM,
+        fault=StartFault.DATABASE,
     ),
     Cause(
         r"failed to recover v3 backend from snapshot|snapshot file doesn't exist",
         "its database is damaged: it is older than its last raft snapshot",
         REPLACE + " " + WITHOUT_QUORUM,
+        fault=StartFault.DATABASE,
+    ),
+    Cause(
+        r"invalid downgrade|cluster cannot be downgraded|version \S+ is not supported",
+        "its data was written by a newer release of etcd",
+        "Set the newer release in `etcd.version` of the cluster file again, then run "
+        + Command("apply")
+        + ".",
+        fault=StartFault.RELEASE,
+    ),
+    Cause(
+        r"detected disallowed custom content in v2store|illegal v2store content",
+        "it has keys of the v2 API, with which etcd 3.6 and later do not start",
+        "Start it with etcd 3.5 again. Copy the v2 keys that you need, and delete them before the upgrade.",
+    ),
+    Cause(
+        r"input/output error|read-only file system|structure needs cleaning",
+        "its disk fails, or is mounted read-only",
+        "Read the kernel's log on its host, and repair the file system. If the disk is lost: "
+        + Command("member replace NAME")
+        + ".",
+        fault=StartFault.DISK_FAILS,
+    ),
+    Cause(
+        r"file already locked|db file is flocked|another etcd process is using",
+        "another process has locked its data directory",
+        "Stop the other etcd that uses this directory.",
+        fault=StartFault.LOCKED,
+    ),
+    Cause(
+        r"Failed at step (\S+) spawning|Failed to load environment files",
+        "systemd cannot run it: its program, its user, its directory or its environment file is missing",
+        APPLY,
+        fault=StartFault.SERVICE,
+    ),
+    Cause(
+        r"oom-kill|runtime: out of memory|cannot allocate memory",
+        "it ran out of memory",
+        "Give its host or its service more memory, then run " + Command("apply") + ".",
+        fault=StartFault.KILLED,
+    ),
+    Cause(
+        r"failed to verify flags|error verifying flags|flag needs an argument|invalid boolean value|bad flag syntax"
+        r"|must be provided for client url|KeyFile and CertFile must both be present|failed to list data directory"
+        r"|error listing data dir",
+        "it does not accept its options: {0}",
+        OPTIONS,
+        fault=StartFault.OPTION,
+    ),
+    Cause(
+        r"open (\S+): no such file or directory",
+        "its file {1} is missing",
+        APPLY,
+        fault=StartFault.CERTIFICATE,
     ),
     Cause(
         r"etcdpilot (?:does not let \S+ start|keeps \S+ from starting): (.+?)(?:\. Without its own data|$)",
@@ -299,16 +399,18 @@ def explained(lines: Iterable[str]) -> FoundCause:
         for cause in CAUSES:
             if found := re.search(cause.pattern, words):
                 sentence = cause.sentence.format(words, *found.groups())
-                return FoundCause(sentence, cause.todo, cause.outlook)
+                values = tuple(filter(None, found.groups()))
+                return FoundCause(sentence, cause.todo, cause.outlook, cause.fault, values)
     return FoundCause()
 
 
-def words_of(line: str) -> str:
+def words_of(line: str, *, with_path: bool = False) -> str:
     """The message and the error of a line; etcd logs JSON from 3.5 on."""
     try:
         entry = json.loads(line[line.index("{") :])
-    except ValueError:
+    except (ValueError, RecursionError):
         return line
     if not isinstance(entry, dict):
         return line
-    return ": ".join(str(entry[key]) for key in ("msg", "error") if entry.get(key)) or line
+    keys = ("msg", "path", "error") if with_path else ("msg", "error")
+    return ": ".join(str(entry[key]) for key in keys if entry.get(key)) or line

@@ -7,10 +7,12 @@ from collections.abc import Sequence
 
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.interfaces import Addresses, address_on
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.causes import FoundCause, etcds_own, explained, words_of
+from etcdpilot.observing.log_endings import log_report
 
 
 async def look_at_service(
@@ -24,6 +26,9 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
     """From its log; empty if it runs, and the log contains no known reason."""
     answer = await look_at_service(member, hosts)
     lines = etcds_own(answer.service.log_tail)
+    crash = log_report(lines).crash
+    if crash is not None and crash.fault is StartFault.UNKNOWN:
+        return FoundCause(f"etcd ended with a line that etcdpilot does not know: {crash.line}")
     cause = explained(lines)
     if cause.sentence or answer.process is not None:
         return cause

@@ -36,6 +36,7 @@ from etcdpilot.observing.members import first_inquiry, known_members, membership
 from etcdpilot.observing.served_certificates import ports_of
 from etcdpilot.rendering.running import command_line_options
 from etcdpilot.workflows.external import open_endpoints
+from etcdpilot.workflows.failed_starts import with_installed_starts, with_managed_starts
 from etcdpilot.workflows.machines import left_machines
 from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts, look_at_old_hosts
 
@@ -102,7 +103,7 @@ async def diagnose_external_cluster(
         consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
-    found = diagnosis_of(evidence)
+    found = diagnosis_of(await with_installed_starts(evidence, earlier))
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
     return replace(found, unchecked=(*unread, *found.unchecked))
 
@@ -235,6 +236,7 @@ async def diagnose_cluster(
         certificates_at=known.certificates_at if known else evidence.now,
         unseen_certificates=unseen,
     )
+    evidence = await with_managed_starts(evidence, context, earlier)
     return diagnosis_of(await look_deeper(evidence, context.connection) if deep else evidence)
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from etcdpilot.drivers.systemd import SIZE
 from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.connection_errors import unreachable
+from etcdpilot.hosts.examining import EXAMINE
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.shell import lock_lost_on
@@ -68,6 +69,8 @@ class MemoryHost:
 
     async def run(self, doing, script, *arguments, **_):
         await self.open()
+        if script == EXAMINE:  # its files are not simulated, and its log is in the answer to `look`
+            return b""
         answers = {SIZE: b"0", v2_store.CHECK_AS_ROOT: b"none"}
         if script not in answers:
             raise NotSimulated(f"the script for {doing}")

@@ -9,6 +9,7 @@ from __future__ import annotations
 from etcdpilot.model.advice import Command, mention
 from etcdpilot.model.codes.consumer_codes import CONSUMER_CODES
 from etcdpilot.model.codes.explanation import Explanation
+from etcdpilot.model.codes.start_codes import START_CODES
 from etcdpilot.model.etcd.releases import FLAWS, KNOWN_BAD
 
 DIAGNOSES: dict[str, Explanation] = {
@@ -472,6 +473,7 @@ DIAGNOSES: dict[str, Explanation] = {
         + " checks its hosts before that.",
     ),
     **CONSUMER_CODES,
+    **START_CODES,
     "VER-001": Explanation(
         "The release has known bugs",
         "etcd's changelogs and security advisories name bugs in this release.",

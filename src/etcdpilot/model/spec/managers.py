@@ -78,6 +78,11 @@ class Manager:
         return Command.shell("systemctl stop {}", self.unit)
 
     @property
+    def resume(self) -> Command:
+        """Undoes `stop`."""
+        return self.start
+
+    @property
     def restart(self) -> Remedy:
         return Remedy(Command.shell("systemctl restart {}", self.unit))
 
@@ -189,6 +194,10 @@ class Kubeadm(Manager):
     @property
     def stop(self) -> Command:
         return Command.shell("mv {}/etcd.yaml /etc/kubernetes/", MANIFESTS)
+
+    @property
+    def resume(self) -> Command:
+        return Kubeadm(self.unit, parked=self.parked or "/etc/kubernetes/etcd.yaml").start
 
     @property
     def restart(self) -> Remedy:

@@ -1,0 +1,303 @@
+"""What to do with a member that cannot go on with its data. That depends on the other members.
+
+With a quorum, they have every acknowledged write, and the member is replaced. Without one, it is
+repaired from its own WAL if that has everything; or it waits, as long as the others can still form
+a quorum. Only then comes what may lose writes. No step deletes a file.
+"""
+
+from __future__ import annotations
+
+import posixpath
+
+from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
+from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.sentences import listed
+
+MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
+LOOK_AGAIN = Command("doctor")
+LOOK_AT_ALL = Command("doctor --host HOST…")
+
+
+def data_remedy(
+    member: FailedMember, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
+) -> Remedy:
+    fault = member.faults[-1].fault
+    first = MOUNT_FIRST if fault is StartFault.LOST_DATA else ""
+    if member.entry and not member.entry.client_urls and not evidence.managed:
+        return joining(member, evidence, None)  # its new ID has acknowledged nothing
+    if member.is_supported:
+        return Remedy(first, replacement(member, evidence))
+    if can_be_rebuilt(member, evidence):
+        return rebuilding(member, evidence)
+    if fault is StartFault.REMOVED:
+        return Remedy(
+            "Do not start it with this data. Ask the remaining members how it can join again:",
+            LOOK_AT_ALL,
+        )
+    spoiled = tuple(x for x in failed if x.is_spoiled and not can_be_rebuilt(x, evidence))
+    voters = max(voters_of(member, evidence), len(failed))
+    if voters - len(spoiled) > voters // 2:
+        return Remedy(first, waiting(member, failed, evidence))
+    return Remedy(first, last_resort(member, spoiled, voters, evidence))
+
+
+def voters_of(member: FailedMember, evidence: ClusterEvidence) -> int:
+    """The first node of kubeadm names only itself in its options, so those count last."""
+    if evidence.managed:
+        return quorum_of(evidence).voters or len(evidence.members)
+    listed_voters = quorum_of(evidence).voters if member.entry else 0
+    return listed_voters or member.data.voters or len(member.first_peers) or 1
+
+
+def on_host(member: FailedMember) -> str:
+    return f"On {member.asked.host}" if member.asked.host else "On this machine"
+
+
+def start(member: FailedMember, evidence: ClusterEvidence) -> Command:
+    return Command("apply") if evidence.managed else evidence.manager_of(member.asked.name).start
+
+
+def suffix(evidence: ClusterEvidence) -> str:
+    return f"{evidence.now:%Y%m%d-%H%M%S}"
+
+
+def renaming(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+    """The data directory itself may be a mount point, and has the right owner."""
+    asked, there = member.asked, {each.path for each in member.seen.files}
+    places = (f"{asked.data}/member", *([asked.wal] if "wal-dir" in asked.options else []))
+    is_known = isinstance(member.seen.data, Known)
+    return Remedy(
+        *(
+            Command.shell("mv -T {} {}", each, f"{each}.{suffix(evidence)}")
+            for each in places
+            if each in there or not is_known
+        )
+    )
+
+
+def stopping(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+    """Also if it does not run at this moment: its manager may start it again."""
+    return (
+        Remedy() if member.asked.obstacle else Remedy(evidence.manager_of(member.asked.name).stop)
+    )
+
+
+def replacement(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+    """The old ID leaves the cluster before the data is renamed, so it can never start empty."""
+    name, entry = member.name, member.entry
+    intro = "The other members have every acknowledged write."
+    if evidence.managed:
+        return f"{intro} Replace it; its data is renamed: " + Command("member replace {}", name)
+    failing = tuple(
+        each.name
+        for each in members_of(evidence)
+        if each.entry != entry and each.is_voter and standing(each, evidence).has_failed
+    )
+    if failing and entry is not None:
+        return Remedy(
+            f"{intro} But etcd accepts no new member while {listed(failing)} cannot be reached. Remove this one:",
+            Command("member remove {}", name),
+            "Repair the others. Then this says how it joins again: " + LOOK_AGAIN,
+        )
+    if entry is None:
+        return Remedy(
+            "If it was meant to leave, disable its service. Otherwise let it join again.",
+            joining(member, evidence, adding(member)),
+        )
+    return Remedy(
+        f"{intro} Put an empty member in its place.",
+        joining(member, evidence, Command("member replace {}", name)),
+    )
+
+
+def adding(member: FailedMember) -> Command:
+    return Command("member add {} {}", member.asked.name, member.asked.peer_urls[0])
+
+
+def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | None) -> Remedy:
+    """`change` puts it into the member list; None if it is there already."""
+    manager, name = evidence.manager_of(member.asked.name), member.asked.name
+    if manager.owns_members:
+        return Remedy(change or Command("member replace {}", member.name))
+    others = (each for each in entries_of(evidence) if each != member.entry)
+    peers = [f"{each.name or 'NAME'}={url}" for each in others for url in each.peer_urls]
+    own = member.entry.peer_urls if member.entry else member.asked.peer_urls[:1]
+    cluster = ",".join(sorted((*peers, *(f"{name}={url}" for url in own))))
+    rename = renaming(member, evidence)
+    is_learner = change is not None or bool(member.entry and member.entry.is_learner)
+    return Remedy(
+        f"{on_host(member)}, stop it:" if stopping(member, evidence) else "",
+        stopping(member, evidence),
+        Remedy("Register it as a learner:", change) if change else "",
+        Remedy("Rename its data:", rename) if rename else "",
+        f"In {member.asked.where}, set `initial-cluster-state=existing` and `initial-cluster={cluster}`. Start it:",
+        reloading(member),
+        manager.resume,
+        Remedy("When it runs, give it its vote:", Command("member promote")) if is_learner else "",
+    )
+
+
+def reloading(member: FailedMember) -> Command | None:
+    is_unit = member.asked.where.endswith(".service")
+    return Command.shell("systemctl daemon-reload") if is_unit else None
+
+
+def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """The guard of a cluster file refuses a start without the snapshot files that it has seen."""
+    host = evidence.host(member.name)
+    marker = host.observed.value.marker if host and isinstance(host.observed, Known) else None
+    is_guarded = isinstance(marker, Known) and marker.value.last_index > 0
+    is_database = member.is_spoiled and member.faults[-1].fault is StartFault.DATABASE
+    return is_database and bool(member.data.in_the_way) and not is_guarded
+
+
+def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+    """The WAL, which has its votes and what it has acknowledged, stays as it is."""
+    moves = (
+        Command.shell("mv -T {} {}", path, aside(path, member, evidence))
+        for path in member.data.in_the_way
+    )
+    return Remedy(
+        "Its WAL is intact and has every write, so etcd can build the database again. That loses nothing. "
+        f"{on_host(member)}, rename what is in the way, and start it:",
+        *moves,
+        start(member, evidence),
+    )
+
+
+def aside(path: str, member: FailedMember, evidence: ClusterEvidence) -> str:
+    return f"{member.asked.data}/member/{posixpath.basename(path)}.{suffix(evidence)}"
+
+
+def waiting(
+    member: FailedMember, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
+) -> Remedy:
+    keep = "Do not delete its data, and do not start it without: acknowledged writes could be lost."
+    others = [x for x in failed if x is not member and not x.works]
+    repaired = tuple(
+        x.name for x in others if x.faults and (not x.is_spoiled or can_be_rebuilt(x, evidence))
+    )
+    stopped = tuple(x for x in others if not x.faults and not x.seen.runs)
+    if not others and not evidence.managed:
+        return Remedy(
+            f"{keep} The other members can form a quorum without it, but none was found from here. Start those that "
+            "are down. Then look at all hosts, which says how to replace this member:",
+            LOOK_AT_ALL,
+        )
+    starts = dict.fromkeys(start(each, evidence) for each in stopped)
+    return Remedy(
+        f"{keep} First bring back the others, which can form a quorum without it.",
+        f"Repair {listed(repaired)}, as the findings say." if repaired else "",
+        f"Start {listed(tuple(each.name for each in stopped))}:" if stopped else "",
+        *starts,
+        "Then this says how to replace it: " + LOOK_AGAIN,
+    )
+
+
+def last_resort(
+    member: FailedMember, spoiled: tuple[FailedMember, ...], voters: int, evidence: ClusterEvidence
+) -> Advice:
+    """Too few members have their data for a quorum."""
+    usable = [x for x in spoiled if x.data.applied and x.faults[-1].fault in KEEPS_DATABASE]
+    best = max(usable, key=lambda each: each.data.applied, default=None)
+    if evidence.managed:
+        return with_cluster_file(spoiled, best, voters)
+    manager = evidence.manager_of(member.asked.name)
+    if len(spoiled) < voters:
+        return with_survivors(spoiled, evidence)
+    is_sure = member.entry is not None or member.data.voters > 0
+    check = Remedy(
+        "If the cluster has other members, do nothing here, and look at all hosts: " + LOOK_AT_ALL,
+        "Otherwise:",
+    )
+    if best is None:
+        steps = Remedy(
+            "No member has a sound database. Restore the newest backup; later writes are lost. Keep the damaged data.",
+            manager.restoring,
+        )
+    elif best is not member:
+        steps = Remedy(
+            f"Leave it stopped. The newest sound database is that of {best.name}: follow its finding."
+        )
+    else:
+        steps = from_database(member, spoiled, evidence)
+    return steps if is_sure else Remedy(check, steps)
+
+
+KEEPS_DATABASE = (StartFault.WAL, StartFault.SNAPSHOT)
+
+
+def with_cluster_file(
+    spoiled: tuple[FailedMember, ...], best: FailedMember | None, voters: int
+) -> Remedy:
+    """`recover quorum` applies the WAL to a database that is only old."""
+    readable = [x for x in spoiled if x.data.applied and x.faults[-1].fault is StartFault.DATABASE]
+    kept = max((*readable, *([best] if best else [])), key=reach, default=None)
+    if kept is None and len(spoiled) >= voters:
+        return Remedy(
+            "No member has a sound database. Restore the newest backup; later writes are lost, and the damaged "
+            "data is renamed:",
+            Command("restore latest"),
+        )
+    lost = (each.name for each in spoiled if each is not kept or len(spoiled) < voters)
+    return Remedy(
+        "Too few members have sound data for a quorum. Continue with the newest that is left. This says what would "
+        "be lost, and asks:",
+        Command("recover quorum").option("--lost", *lost),
+    )
+
+
+def reach(member: FailedMember) -> int:
+    is_wal_sound = all(each.fault is not StartFault.WAL for each in member.data.damage)
+    return max(member.data.applied, member.data.logged if is_wal_sound else 0)
+
+
+def with_survivors(spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence) -> Remedy:
+    names = listed(tuple(each.name for each in spoiled))
+    intro = f"Without {names}, too few members are left for a quorum. Keep the damaged data."
+    if evidence.manager.owns_members:
+        return Remedy(intro, Command("recover quorum"))
+    return Remedy(
+        f"{intro} Stop {names}. Copy the data directory of the sound member with the newest data, and restart only "
+        "that one, once with the option `--force-new-cluster` and again without it. Writes that it lacks are lost.",
+        "Then this says how the others join: " + LOOK_AGAIN,
+    )
+
+
+def from_database(
+    member: FailedMember, spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence
+) -> Remedy:
+    """A restore gives the database a new WAL. etcd commits to it every 100 ms."""
+    asked, manager = member.asked, evidence.manager_of(member.asked.name)
+    old, new = (f"{asked.data}/member.{each}{suffix(evidence)}" for each in ("", "restored-"))
+    program = "etcdctl" if member.log.version.startswith(("3.3.", "3.4.")) else "etcdutl"
+    restore = Command.shell(
+        "{} snapshot restore {} --skip-hash-check --data-dir {} --name {} --initial-cluster {} "
+        "--initial-advertise-peer-urls {}",
+        *(program, f"{old}/snap/db", new, asked.name),
+        *(f"{asked.name}={asked.peer_urls[0]}", asked.peer_urls[0]),
+    ).option("--wal-dir", asked.options.get("wal-dir"))
+    behind = max(each.data.logged for each in spoiled) - member.data.applied
+    loss = (
+        f"The last {behind} log entries are not in it"
+        if behind > 0
+        else "Writes of the last moment before the crash may be missing"
+    )
+    places = [f"{asked.data}/member", *([asked.wal] if "wal-dir" in asked.options else [])]
+    others = tuple(each.name for each in spoiled if each is not member)
+    return Remedy(
+        f"Its database is sound, so restore that as a cluster of one member. {loss}.",
+        f"First stop {listed(others)}." if others else "",
+        f"{on_host(member)}, with the {program} of etcd's release archive:",
+        stopping(member, evidence),
+        renaming(member, evidence),
+        restore,
+        Command.shell("mv -T {} {}", f"{new}/member", places[0]),
+        Command.shell("chown -R {} {}", f"{asked.user}:", places) if asked.user else None,
+        manager.resume,
+        "Then this says how the others join: " + LOOK_AT_ALL if others else "",
+    )

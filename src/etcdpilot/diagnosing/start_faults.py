@@ -1,0 +1,281 @@
+"""Decides why a member does not start, from its log, its files and what the other members say.
+
+A log tells of the past. So the files count more, and a line is dropped if they show that its cause
+is gone.
+"""
+
+from __future__ import annotations
+
+import re
+import stat
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import quorum_of, standing
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.starts import (
+    Crash,
+    DataReport,
+    ListedFile,
+    LogReport,
+    StartEvidence,
+    StartFault,
+    StartQuestion,
+)
+from etcdpilot.model.units import size
+
+WAL_FILE = 64 * 10**6  # etcd needs room for one at every start
+LATER = 2.0  # seconds; logs and files have their times in whole ones
+NOT_READ = DataReport()
+
+
+@dataclass(frozen=True, slots=True)
+class FailedMember:
+    """`faults`: what must be repaired, in this order. `is_supported`: the other members are known
+    to have a quorum, so they have every acknowledged write."""
+
+    name: str
+    seen: StartEvidence
+    entry: MemberEntry | None
+    is_supported: bool
+    works: bool
+    faults: tuple[Crash, ...] = ()
+
+    @property
+    def asked(self) -> StartQuestion:
+        return self.seen.asked
+
+    @property
+    def data(self) -> DataReport:
+        return self.seen.data.value if isinstance(self.seen.data, Known) else NOT_READ
+
+    @property
+    def log(self) -> LogReport:
+        return self.seen.log.value if isinstance(self.seen.log, Known) else LogReport()
+
+    @property
+    def is_empty(self) -> bool:
+        """Known to have no data."""
+        return isinstance(self.seen.data, Known) and not (self.data.has_wal or self.data.damage)
+
+    @property
+    def is_spoiled(self) -> bool:
+        return any(each.fault.spoils_data for each in self.faults)
+
+    @property
+    def first_peers(self) -> list[str]:
+        return re.findall(r"=(\w+://[^,\s]+)", self.asked.options.get("initial-cluster", ""))
+
+    @property
+    def foreign_files(self) -> tuple[ListedFile, ...]:
+        """Those of its data that its user probably cannot use."""
+        return tuple(each for each in self.seen.files if not is_usable(each, self.seen.uid))
+
+
+def is_usable(file: ListedFile, uid: int) -> bool:
+    """Its groups are not known, so they get the benefit of the doubt."""
+    needed = 0o7 if stat.S_ISDIR(file.mode) else 0o6
+    modes = (file.mode >> 6,) if file.uid == uid else (file.mode >> 3, file.mode)
+    return not uid or any(each & needed == needed for each in modes)
+
+
+def member_for(
+    asked: StartQuestion, evidence: ClusterEvidence, own_id: str = ""
+) -> MemberEvidence | None:
+    """Another etcd may have taken its ports, so a member that answers must have its name too."""
+    if evidence.managed:
+        return next((each for each in evidence.members if each.name == asked.name), None)
+    listed = [(each, each.entry) for each in evidence.members if each.entry is not None]
+    named = [(each, entry) for each, entry in listed if entry.name == asked.name]
+    at_urls = [(x, entry) for x, entry in listed if set(entry.peer_urls) & set(asked.peer_urls)]
+    of_data = [(each, entry) for each, entry in listed if as_hex(entry.id) == own_id]
+    silent = [(x, entry) for x, entry in (*at_urls, *of_data) if not standing(x, evidence).works]
+    both = [each for each in named if each in at_urls]
+    return next((each for each, _ in (*both, *silent, *named)), None)
+
+
+def failed_members(evidence: ClusterEvidence) -> tuple[FailedMember, ...]:
+    found = (failed_member(each, evidence) for each in evidence.starts)
+    return tuple(replace(each, faults=tuple(faults_of(each, evidence))) for each in found)
+
+
+def failed_member(seen: StartEvidence, evidence: ClusterEvidence) -> FailedMember:
+    own_id = seen.data.value.member_id if isinstance(seen.data, Known) else ""
+    member = member_for(seen.asked, evidence, own_id)
+    works = member is not None and bool(standing(member, evidence).works)
+    name, entry = seen.asked.name, member.entry if member else None
+    found = FailedMember(
+        member.name if member and entry and entry.name else name, seen, entry, False, works
+    )
+    known = {*found.first_peers, *(url for _, _, urls in found.data.members for url in urls)}
+    others = (url for each in entries_of(evidence) for url in each.peer_urls)
+    is_ours = entry is not None or bool((known - set(seen.asked.peer_urls)).intersection(others))
+    return replace(found, is_supported=is_ours and quorum_of(evidence).holds)
+
+
+def entries_of(evidence: ClusterEvidence) -> tuple[MemberEntry, ...]:
+    return evidence.entries.value if isinstance(evidence.entries, Known) else ()
+
+
+def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash]:
+    """At most one of its surroundings, and then one of its data."""
+    if member.works:
+        yield from filter(None, (member.log.repeated or apart(member, evidence),))
+        return
+    logged = logged_fault(member)
+    of_data = data_fault(member, evidence)
+    if logged and logged.fault.spoils_data:
+        of_data, logged = replace(of_data or logged, line=logged.line), None
+    elif logged and of_data and logged.fault in (StartFault.UNKNOWN, StartFault.MEMBER_LIST):
+        of_data, logged = replace(of_data, line=logged.line), None
+    around = explained_fault(logged, member) if logged else unlogged_fault(member)
+    if not (around or of_data):
+        around = apart(member, evidence)
+    yield from filter(None, (around, of_data))
+
+
+def logged_fault(member: FailedMember) -> Crash | None:
+    log, seen = member.log, member.seen
+    crash = log.crash
+    if crash is None:
+        is_locked = log.waiting and log.waiting.fault is StartFault.LOCKED and seen.runs
+        return log.waiting if is_locked else None
+    if crash.fault.spoils_data and crash.fault is not StartFault.LOST_DATA:
+        place = f"{member.asked.data}/member"
+        is_new = any(x.path == place and x.changed > log.written + LATER for x in seen.files)
+        if member.is_empty or (is_new and not member.data.unchecked and member.data.has_wal):
+            return None
+    if crash.fault is StartFault.LOST_DATA and member.entry and not member.entry.client_urls:
+        return None if member.is_empty else crash  # it was added again
+    if crash.fault is StartFault.PORT and seen.listeners == ():
+        return None
+    return crash
+
+
+def explained_fault(crash: Crash, member: FailedMember) -> Crash:
+    """With what its host shows now."""
+    seen, sentence = member.seen, crash.sentence
+    if crash.fault is StartFault.PERMISSION:
+        sentence = wrong_owner(member) or "it may not read or write one of its files"
+    elif crash.fault is StartFault.DISK_FULL and seen.free_bytes is not None:
+        left = "no inodes" if seen.free_inodes == 0 else size(seen.free_bytes)
+        sentence = f"the disk of {member.asked.data} {'is' if is_full(seen) else 'was'} full, and has {left} left"
+    elif crash.fault is StartFault.PORT and (taken := listener(crash, seen)):
+        sentence = f"its port is in use: {taken[1] or 'another program'} listens on {taken[0]}"
+    elif crash.fault is StartFault.CERTIFICATE and seen.bad_files:
+        sentence = ", and ".join(f"its TLS file {path} {what}" for path, what in seen.bad_files)
+    elif crash.fault is StartFault.RELEASE and member.data.version and member.log.version:
+        sentence += (
+            f" (the data is of etcd {member.data.version}, the program is {member.log.version})"
+        )
+    elif crash.fault is StartFault.MEMBER_LIST and member.is_supported and not member.entry:
+        return replace(crash, fault=StartFault.NOT_ADDED, sentence=not_added(member))
+    return replace(crash, sentence=sentence)
+
+
+def not_added(member: FailedMember) -> str:
+    return f"it was not added to the cluster: {member.asked.peer_urls[0]} is not in the member list"
+
+
+def unlogged_fault(member: FailedMember) -> Crash | None:
+    """What will keep it from starting."""
+    if member.seen.runs:
+        return None
+    if sentence := wrong_owner(member):
+        return Crash("", StartFault.PERMISSION, sentence)
+    if is_full(member.seen):
+        return explained_fault(Crash("", StartFault.DISK_FULL), member)
+    if member.is_empty and member.is_supported and not member.entry:
+        return Crash("", StartFault.NOT_ADDED, not_added(member))
+    return None
+
+
+def is_full(seen: StartEvidence) -> bool:
+    """A file that was prepared for the WAL is used again."""
+    prepared = sum(each.size for each in seen.files if each.path.endswith(".tmp"))
+    is_small = seen.free_bytes is not None and seen.free_bytes + prepared < WAL_FILE
+    return is_small or seen.free_inodes == 0 or seen.free_bytes == 0
+
+
+def wrong_owner(member: FailedMember) -> str:
+    for file in member.foreign_files:
+        if file.uid == member.seen.uid:
+            return f"its user may not write {file.path}, whose mode is {stat.S_IMODE(file.mode):o}"
+        return f"{file.path} belongs to {file.owner}, but etcd runs as {member.asked.user}"
+    return ""
+
+
+def listener(crash: Crash, seen: StartEvidence) -> tuple[str, str] | None:
+    port = re.search(r"(:\d+): bind", crash.line)
+    return next((x for x in seen.listeners or () if port and x[0].endswith(port[1])), None)
+
+
+def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
+    if sentence := foreign_data(member, evidence):
+        return Crash("", StartFault.FOREIGN_DATA, sentence)
+    data, entries = member.data, entries_of(evidence)
+    if member.is_supported and data.member_id and data.member_id not in ids_of(entries):
+        again = ", and was added again with a new ID" if member.entry else ""
+        sentence = f"it still has the data of the member {data.member_id}, which was removed from the cluster{again}"
+        return Crash("", StartFault.REMOVED, sentence)
+    if data.damage:
+        return Crash("", data.damage[0].fault, ", and ".join(x.sentence for x in data.damage))
+    has_run = bool(member.entry.client_urls) if member.entry else member.log.has_served
+    is_out = member.is_supported and member.entry is None
+    if (
+        member.is_empty
+        and has_run
+        and not is_out
+        and not (member.seen.runs and not member.log.crash)
+    ):
+        sentence = f"it has lost its data, and {member.asked.data} is empty or missing"
+        return Crash("", StartFault.LOST_DATA, sentence)
+    return None
+
+
+def ids_of(entries: tuple[MemberEntry, ...]) -> dict[str, MemberEntry]:
+    return {as_hex(each.id): each for each in entries}
+
+
+def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:
+    """The WAL begins with the IDs of its member and of its cluster."""
+    data, place = member.data, member.asked.data
+    clusters = {
+        as_hex(each.status.value.cluster_id)
+        for each in evidence.members
+        if isinstance(each.status, Known) and isinstance(each.read, Known)
+    }
+    if member.is_supported and data.cluster_id and clusters and data.cluster_id not in clusters:
+        return (
+            f"{place} has the data of another cluster (cluster ID mismatch: {data.cluster_id}, and the other members "
+            f"have {min(clusters)})"
+        )
+    listed = (
+        [(as_hex(x.id), x.name, x.peer_urls) for x in entries_of(evidence)]
+        if member.is_supported
+        else data.members
+    )
+    owners = [(name, urls) for each, name, urls in listed if each == data.member_id]
+    own = {each for each, _, urls in listed if set(urls) & set(member.asked.peer_urls)}
+    is_new = member.is_supported and member.entry is None
+    if owners and (own or is_new) and data.member_id not in own:
+        return f"{place} is a copy of the data of another member, {owners[0][1][0]} (ID {data.member_id})"
+    return ""
+
+
+def apart(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
+    """Members log the calls of another cluster, whichever of the two is at fault."""
+    waiting, answering = member.log.waiting, sum(each.answers for each in evidence.members)
+    if waiting is None or waiting.fault is not StartFault.OTHER_CLUSTER:
+        return None
+    if evidence.managed or answering > 1 or not (member.works or member.seen.runs):
+        return None
+    own = f" Its own is {member.data.cluster_id}" if member.data.cluster_id else ""
+    return replace(
+        waiting,
+        sentence=f"it and another member have different cluster IDs.{own}".removesuffix("."),
+    )

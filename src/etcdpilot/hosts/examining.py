@@ -1,0 +1,103 @@
+"""The scripts that read the log and the data directory of a member that does not start. They change
+nothing, and run on this machine or over SSH."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Awaitable, Callable
+
+from etcdpilot.model.reports.starts import ListedFile, StartQuestion
+
+# Takes what it is doing, a script and its arguments. Returns the output, or raises HostFailed.
+RunScript = Callable[..., Awaitable[bytes]]
+BLOCK = 1 << 16
+TLS_FILES = tuple(
+    f"{port}{name}-file" for port in ("", "peer-") for name in ("cert", "key", "trusted-ca")
+)
+
+# Prints pairs of a word and a value, each ended by a NUL. A stack can have thousands of lines.
+# $1 data, $2 WAL, $3 user, $4 unit, $5 log file, $6 pattern of pod logs; then the files of TLS.
+EXAMINE = r"""
+say() { printf '%s\0' "$@"; }
+data=$1 wal=$2 user=$3 unit=$4 file=$5 pods=$6
+shift 6
+
+of_file() {
+    [ -f "$1" ] && [ -r "$1" ] || return 0
+    say written "$(stat -L -c %Y -- "$1")" log "$(tail -c 1048576 -- "$1" | tr -d '\0')"
+}
+if [ -n "$pods" ]; then
+    # The previous container has its own file, and the previous pod its own directory.
+    (IFS='' && ls -1dtr -- $pods/*.log) 2>/dev/null | tail -n 3 | while IFS= read -r each; do of_file "$each"; done
+elif [ -n "$file" ]; then
+    of_file "$file"
+fi
+if [ -n "$unit" ]; then
+    journal() { journalctl -q --no-pager -a -u "$unit" "$@" 2>/dev/null; }
+    last=$(journal -n 1 -o short-unix)
+    [ -z "$last" ] || say journaled "${last%%[!0-9]*}" journal "$(journal -n 4000 -o cat | tail -c 2097152 | tr -d '\0')"
+    say pid "$(systemctl show -p MainPID -- "$unit" 2>/dev/null)"
+fi
+
+place=$data
+until [ -e "$place" ] || [ "$place" = / ]; do place=$(dirname -- "$place"); done
+for folder in "$place" "$data/member" "$data/member/snap" "$wal"; do
+    [ ! -d "$folder" ] || { [ -r "$folder" ] && [ -x "$folder" ]; } || say hidden "$folder"
+done
+free=$(stat -f -c '%a %S %d %c' -- "$place" 2>/dev/null) && say free "$free"
+for each in "$data" "$data/member" "$data/member/snap" "$wal" "$data"/member/snap/* "$wal"/*; do
+    [ ! -e "$each" ] || printf '%s\0' "$each"
+done | xargs -0 -r stat -L --printf 'file\0%s %u %f %Z %U %n\0' -- 2>/dev/null
+if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
+    grep -q "FLOCK .*:$inode " /proc/locks 2>/dev/null && say locked yes
+fi
+[ -z "$user" ] || say uid "$(id -u -- "$user" 2>/dev/null)"
+sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
+
+for each in "$@"; do
+    if [ ! -e "$each" ]; then
+        say missing "$each"
+    elif [ ! -f "$each" ] || { [ -r "$each" ] && ! grep -q -e '-----END ' -- "$each"; }; then
+        say unreadable "$each"
+    fi
+done
+exit 0
+"""
+
+# $1 a file, $2 the first block, $3 how many.
+READ_BLOCKS = f'[ -f "$1" ] && dd if="$1" bs={BLOCK} skip="$2" count="$3" 2>/dev/null'
+
+
+def arguments(asked: StartQuestion) -> tuple[str, ...]:
+    log = asked.log
+    files = dict.fromkeys(filter(None, map(asked.options.get, TLS_FILES)))
+    return (asked.data, asked.wal, asked.user, log.unit, log.file, log.pods, *files)
+
+
+def answers(printed: bytes) -> dict[str, list[str]]:
+    """All values by their word."""
+    tokens = printed.decode(errors="replace").split("\0")
+    found = defaultdict(list)
+    for word, value in zip(tokens[::2], tokens[1::2], strict=False):
+        found[word].append(value)
+    return found
+
+
+def listed_file(line: str) -> ListedFile:
+    """ValueError if this is not a line of the script."""
+    size, uid, mode, changed, owner, path = line.split(" ", 5)
+    owner = uid if owner == "UNKNOWN" else owner
+    return ListedFile(path, int(size), int(uid), owner, int(mode, 16), float(changed))
+
+
+def listeners(sockets: str, ports: set[str]) -> tuple[tuple[str, str], ...]:
+    """Address and program, from the output of `ss`. It names only programs of this user, unless
+    that is root."""
+    found = []
+    for line in sockets.splitlines():
+        words = line.split()
+        if len(words) > 3 and words[3].rpartition(":")[2] in ports:
+            program = re.search(r'\(\("([^"]*)",pid=(\d+)', line)
+            found.append((words[3], f"{program[1]} (process {program[2]})" if program else ""))
+    return tuple(found)

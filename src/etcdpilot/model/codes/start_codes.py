@@ -1,0 +1,126 @@
+"""The codes of `doctor` for members that do not start."""
+
+from __future__ import annotations
+
+from etcdpilot.model.advice import Command
+from etcdpilot.model.codes.explanation import Explanation
+from etcdpilot.model.reports.starts import StartFault
+
+CODE_OF = {
+    StartFault.LOST_DATA: "DATA-001",
+    StartFault.DATABASE: "DATA-016",
+    StartFault.WAL: "DATA-017",
+    StartFault.SNAPSHOT: "DATA-017",
+    StartFault.FOREIGN_DATA: "DATA-018",
+    StartFault.RELEASE: "DATA-019",
+    StartFault.PERMISSION: "DATA-020",
+    StartFault.DISK_FULL: "DATA-021",
+    StartFault.DISK_FAILS: "DATA-021",
+    StartFault.REMOVED: "CLU-031",
+    StartFault.NOT_ADDED: "CLU-032",
+    StartFault.MEMBER_LIST: "CLU-032",
+    StartFault.OTHER_CLUSTER: "CLU-033",
+    StartFault.PORT: "CLU-034",
+    StartFault.LOCKED: "CLU-034",
+    StartFault.OPTION: "CLU-035",
+    StartFault.CERTIFICATE: "CLU-036",
+    StartFault.SERVICE: "CLU-037",
+    StartFault.KILLED: "CLU-037",
+    StartFault.OTHER: "CLU-037",
+    StartFault.UNKNOWN: "CLU-038",
+}
+IS_DOWN = "The member stays down, so the cluster tolerates one failure less."
+BY_QUORUM = (
+    "If the other members have a quorum: "
+    + Command("member replace NAME")
+    + ". Otherwise bring them back first. The finding has the steps for your case. Never delete the data."
+)
+
+START_CODES: dict[str, Explanation] = {
+    "CLU-031": Explanation(
+        "A removed member starts with its old data",
+        "The ID in its WAL is not in the member list any more. Adding the member again gives it a new ID.",
+        "The other members refuse the old ID for ever, and etcd ends.",
+        "Rename its data, and let it join as a new member. If it was meant to leave, disable its service.",
+    ),
+    "CLU-032": Explanation(
+        "A new member does not match the member list",
+        "It was not added to the cluster, or its `initial-cluster` lists other members than the cluster has.",
+        "etcd ends before it joins.",
+        "Add it first: "
+        + Command("member add NAME HOST")
+        + ". Start it with the options that this prints.",
+    ),
+    "CLU-033": Explanation(
+        "A member and its peers have different cluster IDs",
+        "Its log has `cluster ID mismatch`. One of them has data from another cluster, or from an earlier start.",
+        "They do not work together. The log of one member does not tell which data is the right one.",
+        "Compare all members: " + Command("doctor --host HOST…") + ".",
+    ),
+    "CLU-034": Explanation(
+        "Another process has the port or the data of a member",
+        "etcd cannot listen on one of its ports, or cannot lock its database. Often a second etcd runs there.",
+        IS_DOWN,
+        "Stop the other process, then start the member.",
+    ),
+    "CLU-035": Explanation(
+        "etcd does not accept the options of a member",
+        "An option is unknown to this release, has an invalid value, or names an address that the host does not have.",
+        IS_DOWN,
+        "Correct the option, then start the member. Its data is not affected.",
+    ),
+    "CLU-036": Explanation(
+        "A member cannot load a certificate or a key",
+        "A file is missing, is not PEM, or the key does not belong to the certificate.",
+        IS_DOWN,
+        "Put the file back, or issue the certificate again with the same CA. Then start the member.",
+    ),
+    "CLU-037": Explanation(
+        "A member ends for another known reason",
+        "Its log has a line that the troubleshooting page lists, or systemd cannot run it, or it ran out of memory.",
+        IS_DOWN,
+        "Correct what the finding names, then start the member.",
+    ),
+    "CLU-038": Explanation(
+        "A member ends with an unknown line",
+        "Its log has a panic or a fatal line that etcdpilot does not know, and no damage was found in its files.",
+        IS_DOWN,
+        "Keep its data. Read the lines before this one, and search etcd's bug reports for it.",
+    ),
+    "DATA-016": Explanation(
+        "The database of a member is damaged or missing",
+        "`member/snap/db` has an invalid page, is cut off, is gone, or is older than the last raft snapshot.",
+        "etcd panics at every start. If the WAL still has every write, etcd can build the database again.",
+        BY_QUORUM,
+    ),
+    "DATA-017": Explanation(
+        "The WAL or a snapshot file of a member is damaged or missing",
+        "A record has a wrong checksum, a file is gone or empty, or the WAL ends before the database does.",
+        "etcd ends or hangs at its start. With a WAL that is too short it may also start, and then skip new writes.",
+        BY_QUORUM,
+    ),
+    "DATA-018": Explanation(
+        "A member has the data of another member or cluster",
+        "The IDs in its WAL are not its own. The data directory was copied, or is left from an earlier cluster.",
+        "It cannot join. Two processes with one ID can also vote twice.",
+        BY_QUORUM,
+    ),
+    "DATA-019": Explanation(
+        "The release of etcd does not fit the data or the cluster",
+        "The data was written by a newer release, or the program is more than one minor release from the cluster.",
+        IS_DOWN,
+        "Install the release that it ran before. Leave the data as it is.",
+    ),
+    "DATA-020": Explanation(
+        "A member may not use one of its files",
+        "Its data, a certificate or a key belongs to another user. That often follows a restore or a start as root.",
+        IS_DOWN,
+        "Give the files to the user of its service, then start the member.",
+    ),
+    "DATA-021": Explanation(
+        "The disk of a member is full, read-only or failing",
+        "etcd ends when it cannot write its WAL or its database.",
+        IS_DOWN,
+        "Free space or repair the disk, then start the member. Delete nothing in its data directory.",
+    ),
+}

@@ -1,0 +1,151 @@
+"""What the log and the data directory of a member say about why it does not start."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import Enum, auto
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.state.installed import LogSource
+
+
+class StartFault(Enum):
+    """Faults of one kind have the same remedy."""
+
+    # The member cannot go on with its data.
+    DATABASE = auto()
+    WAL = auto()
+    SNAPSHOT = auto()
+    LOST_DATA = auto()
+    FOREIGN_DATA = auto()  # of another cluster, or of another member
+    REMOVED = auto()
+    # Its data is not the problem.
+    NOT_ADDED = auto()
+    MEMBER_LIST = auto()  # `initial-cluster` differs from it
+    OTHER_CLUSTER = auto()  # its peers have another cluster ID, and it is not known who is right
+    RELEASE = auto()
+    PERMISSION = auto()
+    DISK_FULL = auto()
+    DISK_FAILS = auto()
+    PORT = auto()
+    LOCKED = auto()
+    OPTION = auto()
+    CERTIFICATE = auto()
+    SERVICE = auto()  # systemd cannot run the program
+    KILLED = auto()
+    OTHER = auto()  # a known line with a remedy of its own
+    UNKNOWN = auto()
+
+    @property
+    def spoils_data(self) -> bool:
+        return self.value <= StartFault.REMOVED.value
+
+
+@dataclass(frozen=True, slots=True)
+class StartQuestion:
+    """Where to look. The paths are absolute, and those of the member's host."""
+
+    name: str
+    options: Mapping[str, str]
+    data: str
+    log: LogSource
+    host: str = ""  # empty for this machine
+    user: str = ""  # of its service; empty for root
+    where: str = ""  # its unit, or the file that has its options
+    obstacle: str = ""  # why nothing starts it
+
+    @property
+    def wal(self) -> str:
+        return self.options.get("wal-dir") or f"{self.data}/member/wal"
+
+    @property
+    def snap(self) -> str:
+        return f"{self.data}/member/snap"
+
+    @property
+    def database(self) -> str:
+        return f"{self.snap}/db"
+
+    @property
+    def peer_urls(self) -> tuple[str, ...]:
+        urls = self.options.get("initial-advertise-peer-urls") or "http://localhost:2380"
+        return tuple(each.strip().rstrip("/") for each in urls.split(","))
+
+
+@dataclass(frozen=True, slots=True)
+class Crash:
+    """The line with which etcd ended. `sentence` says what it means, and `todo` what to do with a
+    cluster file. `values`: what the line names, such as an option or an address."""
+
+    line: str
+    fault: StartFault = StartFault.UNKNOWN
+    sentence: str = ""
+    todo: Advice = ""
+    values: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class LogReport:
+    """The end of a log."""
+
+    crash: Crash | None = None  # unless it has served clients or was stopped since
+    waiting: Crash | None = None  # what keeps its last run from working, without ending it
+    repeated: Crash | None = None  # the last one, if its last runs have all ended like that
+    has_served: bool = False
+    was_stopped: bool = False  # by a signal, at the end
+    version: str = ""
+    written: float = 0.0  # seconds since 1970, by the clock of its host
+
+
+@dataclass(frozen=True, slots=True)
+class ListedFile:
+    path: str
+    size: int
+    uid: int
+    owner: str
+    mode: int  # with its type
+    changed: float  # its ctime
+
+
+@dataclass(frozen=True, slots=True)
+class Damage:
+    """`sentence` has no full stop."""
+
+    fault: StartFault
+    sentence: str
+
+
+@dataclass(frozen=True, slots=True)
+class DataReport:
+    """A data directory. The IDs are in hex, and empty if they cannot be read."""
+
+    has_wal: bool = False
+    damage: tuple[Damage, ...] = ()
+    member_id: str = ""
+    cluster_id: str = ""
+    members: tuple[tuple[str, str, tuple[str, ...]], ...] = ()  # ID, name, peer URLs
+    voters: int = 0  # 0 if that cannot be read
+    applied: int = 0  # the last log entry in its database; 0 if that is damaged or missing
+    logged: int = 0  # the last entry in its WAL
+    version: str = ""  # the minor release that its database needs
+    # The files to rename so that etcd builds its database from the WAL, which has every write.
+    in_the_way: tuple[str, ...] = ()
+    unchecked: str = ""  # what was too large to read
+
+
+@dataclass(frozen=True, slots=True)
+class StartEvidence:
+    """One member that does not work, or has just started."""
+
+    asked: StartQuestion
+    log: Known[LogReport] | Unknown
+    data: Known[DataReport] | Unknown
+    runs: bool | None = None
+    files: tuple[ListedFile, ...] = ()  # of its data
+    uid: int = 0  # of its user
+    free_bytes: int | None = None
+    free_inodes: int | None = None
+    listeners: tuple[tuple[str, str], ...] | None = None  # on its ports: address, program
+    bad_files: tuple[tuple[str, str], ...] = ()  # of TLS: path, what is wrong with it

@@ -1,0 +1,124 @@
+"""Reads the log and the data directory of a member that does not work. Changes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from dataclasses import replace
+
+from etcdpilot.hosts import examining
+from etcdpilot.hosts.examining import BLOCK, EXAMINE, READ_BLOCKS, RunScript
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.starts import DataReport, LogReport, StartEvidence, StartQuestion
+from etcdpilot.model.sentences import clean
+from etcdpilot.observing.data_damage import data_report
+from etcdpilot.observing.log_endings import log_report, plain_lines
+
+LOG_SECONDS = 15.0
+DATA_SECONDS = 30.0
+IN_USE = Unknown("the member works")
+DOING = "reading the log and the data of etcd"
+
+
+async def examine(
+    run: RunScript,
+    asked: StartQuestion,
+    *,
+    with_data: bool = True,
+    earlier: StartEvidence | None = None,
+) -> StartEvidence:
+    """Files that have not changed since the `earlier` look are not read again."""
+    try:
+        async with asyncio.timeout(LOG_SECONDS):
+            said = examining.answers(await run(DOING, EXAMINE, *examining.arguments(asked)))
+        found = evidence_in(said, asked)
+    except (HostFailed, TimeoutError, ValueError) as error:
+        return StartEvidence(asked, why_not(error), why_not(error))
+    if not with_data:
+        return found
+    if said["hidden"]:
+        return replace(found, data=Unknown(f"this user may not read {said['hidden'][0]}"))
+    if not said["free"]:
+        return replace(found, data=Unknown("its host does not have the `stat` of GNU coreutils"))
+    if earlier and isinstance(earlier.data, Known) and earlier.files == found.files:
+        return replace(found, data=earlier.data)
+    return replace(found, data=await read_data(run, found))
+
+
+def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEvidence:
+    """ValueError if this is not the output of the script."""
+    urls = (asked.options.get(f"listen-{each}-urls", "") for each in ("client", "peer", "metrics"))
+    ports = set(re.findall(r":(\d+)(?=[,/]|$)", ",".join(urls))) or {"2379", "2380"}
+    blocks, block, inodes, all_inodes = map(int, (said["free"] or ["0 0 0 0"])[0].split())
+    has_process = any(re.fullmatch(r"MainPID=[1-9]\d*", each) for each in said["pid"])
+    return StartEvidence(
+        asked,
+        log_in(said, asked),
+        IN_USE,
+        runs=has_process or bool(said["locked"]),
+        files=tuple(map(examining.listed_file, said["file"])),
+        uid=int((said["uid"] or ["0"])[0] or 0),
+        free_bytes=blocks * block if block else None,
+        free_inodes=inodes if all_inodes else None,
+        listeners=examining.listeners(said["sockets"][0], ports) if said["sockets"] else None,
+        bad_files=(
+            *((path, "is missing") for path in said["missing"]),
+            *((path, "is empty, cut off or not PEM") for path in said["unreadable"]),
+        ),
+    )
+
+
+def log_in(said: dict[str, list[str]], asked: StartQuestion) -> Known[LogReport] | Unknown:
+    """With a log file, the journal still has what systemd says, and perhaps the panics."""
+    sources = ((said["log"], said["written"]), (said["journal"], said["journaled"]))
+    reports = [
+        replace(log_report(plain_lines("\n".join(texts))), written=float(times[-1] or 0))
+        for texts, times in sources
+        if any(texts)
+    ]
+    if not reports:
+        place = asked.log.file or asked.log.pods or f"the journal of {asked.log.unit}"
+        return Unknown(f"nothing could be read from {place}")
+    first, last = reports[0], reports[-1]
+    if first.crash is None and last.crash is not None and last.written >= first.written:
+        return Known(replace(first, crash=last.crash, written=last.written))
+    return Known(first)
+
+
+async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] | Unknown:
+    loop, deadline = asyncio.get_running_loop(), time.monotonic() + DATA_SECONDS
+    log = found.log.value if isinstance(found.log, Known) else LogReport()
+
+    async def fetch(path: str, offset: int, length: int) -> bytes:
+        try:
+            async with asyncio.timeout(deadline - time.monotonic()):
+                blocks = str(offset // BLOCK), str(length // BLOCK)
+                return await run(DOING, READ_BLOCKS, path, *blocks)
+        except HostFailed as error:
+            raise OSError(f"{path} could not be read") from error
+
+    def read(path: str, offset: int, length: int) -> bytes:
+        waiting = asyncio.run_coroutine_threadsafe(fetch(path, offset, length), loop)
+        return waiting.result(DATA_SECONDS)
+
+    try:
+        report = await asyncio.to_thread(
+            data_report,
+            found.asked,
+            found.files,
+            read,
+            is_changing=bool(found.runs) and log.crash is None,
+            needs_snap_files=bool(re.match(r"3\.[0-6]\.", log.version)),
+        )
+    except (OSError, ValueError) as error:
+        return why_not(error)
+    return Known(report)
+
+
+def why_not(error: Exception) -> Unknown:
+    if isinstance(error, TimeoutError):
+        return Unknown("reading took too long")
+    why = f"{error.what} {error.why}" if isinstance(error, HostFailed) else str(error)
+    return Unknown(clean(" ".join(why.split())).removesuffix("."))

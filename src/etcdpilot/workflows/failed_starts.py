@@ -1,0 +1,98 @@
+"""Adds to the evidence of `doctor` what the logs and the data of members say. Members that work
+cost nothing, unless they have just started."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing.cluster_state import metrics_of, standing
+from etcdpilot.diagnosing.start_faults import entries_of, member_for
+from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
+from etcdpilot.model.state.installed import InstalledMember, LogSource
+
+if TYPE_CHECKING:
+    from etcdpilot.hosts.examining import RunScript
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.workflows.opening import ClusterContext
+
+
+async def with_installed_starts(
+    evidence: ClusterEvidence, earlier: Diagnosis | None
+) -> ClusterEvidence:
+    """Of the members that something else has installed on the machines that were read."""
+    looks = []
+    for etcd in (each for each in evidence.installed if not each.is_hidden):
+        asked = question_about(etcd)
+        is_alone = len(entries_of(evidence)) == 1 and "," in etcd.options.get("initial-cluster", "")
+        if not works(asked, evidence) or is_alone or has_just_started(asked, evidence):
+            looks.append(look(etcd.machine.run, asked, evidence, earlier))
+    return replace(evidence, starts=tuple(await asyncio.gather(*looks)))
+
+
+def question_about(etcd: InstalledMember) -> StartQuestion:
+    paths = (name for name in etcd.options if name.endswith("-file") or name == "wal-dir")
+    outputs = (
+        x for x in etcd.urls("log-outputs") if x.startswith("/") and not x.startswith("/dev/")
+    )
+    return StartQuestion(
+        etcd.name,
+        {**etcd.options, **{name: etcd.path(name).rstrip("/") for name in paths}},
+        etcd.data.rstrip("/"),
+        replace(etcd.log, file=next(outputs, etcd.log.file)),
+        host=etcd.machine.name if etcd.machine.is_remote else "",
+        user=etcd.user,
+        where=etcd.where,
+        obstacle=etcd.obstacle,
+    )
+
+
+async def with_managed_starts(
+    evidence: ClusterEvidence, context: ClusterContext, earlier: Diagnosis | None
+) -> ClusterEvidence:
+    """Of the members of a cluster file. Those without data are judged by their records, and one
+    that a command is changing may be down for a moment."""
+
+    def looks() -> Iterator[Awaitable[StartEvidence]]:
+        from etcdpilot.drivers.choosing import driver_of
+
+        for host in evidence.hosts:
+            seen = host.observed.value if isinstance(host.observed, Known) else None
+            if seen is None or not seen.service.fragment or seen.data.cluster_id in former:
+                continue
+            named = StartQuestion(host.name, {}, "", LogSource())
+            restarts = seen.service.restarts >= MANY_RESTARTS and has_just_started(named, evidence)
+            if restarts or not works(named, evidence):
+                driver = driver_of(context.wanted, host.name, context.hosts)
+                yield look(driver.run_script, driver.start_question(), evidence, earlier)
+
+    desired, former = evidence.desired, {each.cluster_id for each in evidence.returned}
+    if desired is None or not desired.exists or desired.is_changing or desired.restoring:
+        return evidence
+    return replace(evidence, starts=tuple(await asyncio.gather(*looks())))
+
+
+def works(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
+    member = member_for(asked, evidence)
+    return member is not None and bool(standing(member, evidence).works)
+
+
+def has_just_started(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
+    member = member_for(asked, evidence)
+    metrics = metrics_of(evidence).get(member.name) if member else None
+    return metrics is not None and evidence.now.timestamp() - metrics.started < JUST_STARTED
+
+
+async def look(
+    run: RunScript, asked: StartQuestion, evidence: ClusterEvidence, earlier: Diagnosis | None
+) -> StartEvidence:
+    from etcdpilot.observing.failed_starts import examine
+
+    before = (each for each in earlier.evidence.starts if each.asked == asked) if earlier else ()
+    with_data = not works(asked, evidence)
+    return await examine(run, asked, with_data=with_data, earlier=next(iter(before), None))

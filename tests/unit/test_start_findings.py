@@ -1,0 +1,254 @@
+"""Which line of a log counts, and which remedy is safe with the other members as they are."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from etcdpilot.diagnosing.gaps import gaps
+from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.hosts.wal import CHECKSUM, ENTRY, METADATA, SNAPSHOT, encoded, extend, framed
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.codes.start_codes import CODE_OF, START_CODES
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.starts import StartFault, StartQuestion
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.observing.failed_starts import examine
+from etcdpilot.observing.log_endings import log_report, plain_lines
+from tests.unit.doctor_evidence import cluster_evidence
+from tests.unit.start_evidence import (
+    BAD_DATABASE,
+    BAD_WAL,
+    BEGINS,
+    EMPTY,
+    FAILED_STARTS,
+    LINES,
+    SERVES,
+    STOPS,
+    all_down,
+    fatal,
+    one_down,
+    seen,
+)
+
+PANIC = LINES["DATA-016"]
+STACK = ["", "goroutine 1 [running]:", *["main.main()", "\tetcd/main.go:31 +0x1ef"] * 900]
+
+
+def commands(finding) -> list[str]:
+    return [str(each) for each in Remedy(finding.remedy).commands]
+
+
+@pytest.mark.parametrize("fault", FAILED_STARTS)
+def test_the_first_finding_is_the_cause(fault: str) -> None:
+    evidence, rule, where = FAILED_STARTS[fault]
+    first, *_ = diagnose(evidence)
+    assert (first.rule, first.where) == (rule, where)
+    assert not [line for line in commands(first) if line.startswith("rm ")]
+
+
+def test_every_kind_of_fault_has_a_code_that_is_explained_and_tested() -> None:
+    assert set(CODE_OF) == set(StartFault)
+    tested = {rule for _, rule, _ in FAILED_STARTS.values()}
+    assert set(CODE_OF.values()) == tested == {*START_CODES, "DATA-001"}
+
+
+def test_the_panic_is_found_before_a_long_stack_and_the_next_start() -> None:
+    assert log_report([BEGINS, PANIC, *STACK, BEGINS]).crash.line == PANIC
+
+
+def test_a_crash_is_over_once_the_member_has_served_or_was_stopped() -> None:
+    assert log_report([BEGINS, PANIC, BEGINS, SERVES]).crash is None
+    assert log_report([BEGINS, SERVES, STOPS, PANIC]).crash is None
+
+
+def test_the_last_of_several_failed_starts_counts() -> None:
+    flags = ["flag provided but not defined: -a", "Usage:", "flag provided but not defined: -b"]
+    assert log_report([BEGINS, SERVES, STOPS, BEGINS, PANIC, *flags]).crash.values == ("b",)
+
+
+def test_a_warning_before_an_unknown_panic_is_not_taken_for_its_cause() -> None:
+    warning = '{"level":"warn","msg":"rejected connection","error":"permission denied"}'
+    first, *_ = diagnose(one_down(seen(2, warning, "panic: new\x1b[2J", *STACK)))
+    assert (first.rule, first.why) == ("CLU-038", "Its log says: panic: new?[2J")
+    assert commands(first) == ["journalctl -u etcd -n 50"]
+
+
+def test_an_unknown_panic_inside_bbolt_is_damage_of_the_database() -> None:
+    lines = [
+        "panic: runtime error: index out of range",
+        "",
+        "go.etcd.io/bbolt.(*Cursor).first(0x1)",
+    ]
+    assert log_report(lines).crash.fault is StartFault.DATABASE
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"2026-12-26T08:00:50.65Z stderr P {PANIC[:9]}\n2026-12-26T08:00:50.66Z stderr F {PANIC[9:]}\n",
+        json.dumps({"log": f"{PANIC}\n", "stream": "stderr"}),
+        f'time="2026-12-26 08:00:50" level=info msg={json.dumps(PANIC)} component=etcd stream=stderr',
+        f"\ufeff{PANIC}\r\n",
+    ],
+    ids=["CRI", "Docker", "k0s", "BOM and CRLF"],
+)
+def test_what_a_runtime_adds_to_a_line_is_removed(text: str) -> None:
+    assert log_report(plain_lines(text)).crash.line == PANIC
+
+
+def test_a_member_that_works_is_reported_only_if_it_keeps_ending() -> None:
+    def rules(*lines: str) -> list[str]:
+        evidence = cluster_evidence(starts=(seen(2, *lines, BEGINS, SERVES, runs=True),))
+        return [each.rule for each in diagnose(evidence)]
+
+    assert rules(PANIC, BEGINS, PANIC) == []
+    assert rules(SERVES, PANIC, BEGINS, SERVES, PANIC) == ["DATA-016"]
+
+
+def test_a_line_does_not_count_if_its_cause_is_gone() -> None:
+    freed = seen(2, LINES["CLU-034"], listeners=())
+    restored = seen(2, PANIC)
+    restored = replace(restored, files=(replace(restored.files[0], changed=1000.0),))
+    for start in (freed, restored):
+        first, *_ = diagnose(one_down(start))
+        assert (first.rule, commands(first)) == ("CLU-004", ["systemctl start etcd"])
+
+
+def test_the_old_id_leaves_the_cluster_before_the_data_is_renamed() -> None:
+    first, *others = diagnose(one_down(seen(2, data={"damage": BAD_WAL})))
+    verbs = [" ".join(each.split()[:3]) for each in commands(first)]
+    assert verbs[:3] == [
+        "systemctl stop etcd",
+        "etcdpilot member replace",
+        "mv -T /var/lib/etcd/member",
+    ]
+    assert not [line for each in others for line in commands(each)]
+
+
+def test_each_member_has_its_own_finding_and_what_loses_nothing_comes_first() -> None:
+    rebuilt = {"damage": BAD_DATABASE, "in_the_way": ("/var/lib/etcd/member/snap",)}
+    found = diagnose(
+        all_down(
+            seen(1, data={"damage": BAD_WAL}), seen(2, data=rebuilt), seen(3, LINES["CLU-035"])
+        )
+    )
+    assert [(x.rule, x.where) for x in found[:3]] == [
+        ("DATA-016", "m2"),
+        ("CLU-035", "m3"),
+        ("DATA-017", "m1"),
+    ]
+    assert commands(found[2]) == ["etcdpilot doctor"]
+
+
+def test_only_the_newest_sound_database_is_restored_if_all_members_are_damaged() -> None:
+    starts = (seen(n, data={"damage": BAD_WAL, "applied": at}) for n, at in enumerate((5, 9, 7), 1))
+    found = diagnose(all_down(*starts))
+    assert [x.where for x in found if any("snapshot restore" in y for y in commands(x))] == ["m2"]
+
+
+def test_no_restore_is_advised_while_a_member_may_have_sound_data() -> None:
+    found = diagnose(all_down(*(seen(n, data={"damage": BAD_WAL}) for n in (1, 2))))
+    assert "--force-new-cluster" in found[0].remedy
+    assert not [line for each in found for line in commands(each) if "restore" in line]
+
+
+def test_an_empty_member_is_not_started_while_the_others_are_unknown() -> None:
+    found = diagnose(all_down(seen(2, SERVES, data=EMPTY)))
+    assert found[0].rule == "DATA-001"
+    assert [line for each in found for line in commands(each)] == ["etcdpilot doctor --host HOST…"]
+
+
+def test_another_etcd_on_its_port_does_not_make_its_data_foreign() -> None:
+    own = seen(2, LINES["CLU-034"], data={"cluster_id": "ff", "member_id": "ee"})
+    asked = replace(
+        own.asked, name="own", options={"initial-advertise-peer-urls": own.asked.peer_urls[0]}
+    )
+    found = diagnose(cluster_evidence(starts=(replace(own, asked=asked),)))
+    assert [each.rule for each in found] == ["CLU-034"]
+
+
+def test_a_full_disk_is_freed_before_damaged_data_is_replaced() -> None:
+    start = seen(2, fatal("no space left on device"), data={"damage": BAD_WAL}, free_bytes=0)
+    first, second, *_ = diagnose(one_down(start))
+    assert (first.rule, second.rule) == ("DATA-021", "DATA-017")
+    assert "systemctl start etcd" not in commands(first)
+
+
+def test_what_could_not_be_read_is_named() -> None:
+    start = replace(seen(2), log=Unknown("no journal"), data=Unknown("not root"))
+    assert {"the log of m2: no journal", "the data of m2: not root"} <= set(gaps(one_down(start)))
+
+
+async def examined(folder: Path, log: LogSource):
+    return await examine(LocalMachine().run, StartQuestion("m1", {}, str(folder / "a b'c"), log))
+
+
+async def test_the_log_of_the_previous_container_is_read(tmp_path: Path) -> None:
+    for second, (name, line) in enumerate(
+        (("old/etcd/7", SERVES), ("new/etcd/9", PANIC), ("new/etcd/10", BEGINS))
+    ):
+        path = tmp_path / f"pod {name}.log"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(f"2026-12-26T08:00:50.65Z stderr F {line}\n")
+        os.utime(path, (second, second))
+    found = await examined(tmp_path, LogSource(pods=f"{tmp_path}/pod */etcd"))
+    assert found.log.value.crash.line == PANIC
+
+
+async def test_a_pipe_in_place_of_the_log_or_the_database_is_not_read(tmp_path: Path) -> None:
+    (tmp_path / "a b'c/member/snap").mkdir(parents=True)
+    for name in ("log", "a b'c/member/snap/db"):
+        os.mkfifo(tmp_path / name)
+    found = await examined(tmp_path, LogSource(file=f"{tmp_path}/log"))
+    assert isinstance(found.log, Unknown) and isinstance(found.data, Known)
+
+
+def write_wal(folder: Path, first: int, *records: tuple[int, int, int], sequence: int = 0) -> None:
+    """Records of a type, a term and an index."""
+    content, checksum = framed(CHECKSUM, 0, b""), 0
+    for kind, term, index in ((METADATA, 1, 1), *records):
+        tags = {METADATA: b"\x08\x10", ENTRY: b"\x10\x18", SNAPSHOT: b"\x10\x08"}[kind]
+        data = tags[:1] + encoded(term) + tags[1:] + encoded(index)
+        content += framed(kind, checksum := extend(checksum, data), data)
+    wal = folder / "a b'c/member/wal"
+    wal.mkdir(parents=True, exist_ok=True)
+    (wal / f"{sequence:016x}-{first:016x}.wal").write_bytes(content + bytes(4096))
+    (folder / "log").write_text('{"msg":"starting an etcd server","etcd-version":"3.5.30"}')
+
+
+ENTRIES = [(ENTRY, 2, index) for index in range(1, 9)]
+
+
+@pytest.mark.parametrize(
+    ("records", "is_complete"),
+    [
+        ([*ENTRIES, (SNAPSHOT, 2, 5)], True),
+        ([(ENTRY, 1, 1), (SNAPSHOT, 1, 1), *ENTRIES[1:]], False),
+        ([*ENTRIES[:3], (SNAPSHOT, 2, 6), *ENTRIES[6:]], False),
+    ],
+    ids=["complete", "restored from a backup", "the leader has sent a snapshot"],
+)
+async def test_a_database_is_built_again_only_from_a_wal_that_has_every_write(
+    tmp_path: Path, records: list[tuple[int, int, int]], is_complete: bool
+) -> None:
+    write_wal(tmp_path, 0, *records)
+    data = (await examined(tmp_path, LogSource(file=f"{tmp_path}/log"))).data.value
+    assert data.damage[0].fault is StartFault.DATABASE
+    assert bool(data.in_the_way) == is_complete
+
+
+async def test_a_damaged_snapshot_file_is_named_if_the_wal_no_longer_begins_before_it(
+    tmp_path: Path,
+) -> None:
+    write_wal(tmp_path, 4, *ENTRIES[3:], sequence=3)
+    (tmp_path / "a b'c/member/snap").mkdir()
+    (tmp_path / f"a b'c/member/snap/{2:016x}-{5:016x}.snap").write_bytes(b"\x08\x01\x12\x02ab")
+    data = (await examined(tmp_path, LogSource(file=f"{tmp_path}/log"))).data.value
+    assert [each.fault for each in data.damage] == [StartFault.SNAPSHOT]
+    assert "0005.snap is damaged" in data.damage[0].sentence and not data.in_the_way
