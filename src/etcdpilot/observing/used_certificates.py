@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 
@@ -26,7 +26,7 @@ def used_rows(
     *,
     issuer: IssuedBy = IssuedBy.OTHER,
     rules: tuple[str, ...] = (LIFETIME,),
-    shown: Iterable[CertificateFacts] = (),
+    shown: Sequence[CertificateFacts] = (),
 ) -> Iterator[Seen]:
     """A row for each leaf, and for each CA above them or above those that members have `shown`.
 
@@ -48,8 +48,9 @@ def used_rows(
                 if finding.rule in rules
             )
             purpose = file.purpose.value
+            is_shown = any(each.fingerprint == found[0].fingerprint for each in shown) or None
             yield CertificateRow(
-                place, file.path, purpose, file.used_by, found[0], findings=findings
+                place, file.path, purpose, file.used_by, found[0], shown=is_shown, findings=findings
             )
     signed = (*shown, *(each for _, chain in chains for each in chain))
     authorities = [(file, each) for file, chain in chains for each in chain[1:]]
