@@ -126,8 +126,9 @@ def _remove(folder: Path, within: float = 10) -> None:
     repeat this until it is gone."""
     deadline = time.monotonic() + within
     while folder.exists():
+        is_last_try = time.monotonic() > deadline  # one try may take longer than all that time
         shutil.rmtree(folder, ignore_errors=True)
-        if time.monotonic() > deadline:
+        if is_last_try and folder.exists():
             raise LabError(f"{folder} could not be deleted")
 
 

@@ -4,7 +4,6 @@ they also run ordinary pods."""
 from __future__ import annotations
 
 import json
-import secrets
 import shlex
 import sys
 import time
@@ -60,7 +59,8 @@ _COREFILE = ".:53 {\n errors\n health\n ready\n kubernetes cluster.local in-addr
 
 
 class Kubeadm:
-    """`etcd`: the directory of the release that runs in the static pods."""
+    """`etcd`: the directory of the release that runs in the static pods. Other pods may use
+    `etcd_image` too, which has its binaries and sh."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
@@ -69,6 +69,7 @@ class Kubeadm:
             raise LabError(f"needs etcd {' or '.join(_ETCD)}: run lab/binaries")
         self.etcd = releases[0]
         self._etcd_tag = f"{self.etcd.name}-0"
+        self.etcd_image = f"{REPOSITORY}/etcd:{self._etcd_tag}"
 
     @classmethod
     @contextmanager
@@ -117,9 +118,8 @@ class Kubeadm:
 
     def join(self, host: Host) -> None:
         """Add a prepared host as a control plane node."""
-        key = secrets.token_hex(32)
-        upload = f"kubeadm init phase upload-certs --upload-certs --certificate-key {key}"
-        self.first.run(upload, timeout=PATIENCE)
+        upload = "kubeadm init phase upload-certs --upload-certs --config /root/kubeadm.yaml"
+        key = self.first.run(upload, timeout=PATIENCE).stdout.split()[-1]
         words = self.first.output_of("kubeadm token create --print-join-command").split()
         token = {"apiServerEndpoint": words[2], "token": words[4], "caCertHashes": [words[6]]}
         joining = {

@@ -132,5 +132,5 @@ def _iptables(root: Path) -> Layer:
         for family in ("ip", "ip6")
         for verb in ("", "-save", "-restore")
     ]
-    data = (*root.glob("usr/lib/*/xtables"), *root.glob("etc/protocols"))
-    return {**installed(root, *commands), **{str(each.relative_to(root)): each for each in data}}
+    extensions = (f"/{each.relative_to(root)}" for each in root.glob("usr/lib/*/xtables/*.so"))
+    return {**installed(root, *commands, *extensions), "etc/protocols": root / "etc/protocols"}

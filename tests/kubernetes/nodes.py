@@ -44,6 +44,12 @@ def follow(node: Host, finding: Finding) -> None:
         node.run(command["line"], timeout=PATIENCE)
 
 
+def printed(advice: str, part: str) -> str:
+    """The one command of a message that contains `part`."""
+    (line,) = {each.strip() for each in advice.splitlines() if each[:4].isspace() and part in each}
+    return line
+
+
 def expire(node: Host, *files: str) -> None:
     """Let certificates of the etcd CA end yesterday. `files`: below kubeadm's directory."""
     key = (node.root / PKI / "etcd/ca.key").read_bytes()

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from lab.kubernetes.cluster import PATIENCE, Kubeadm
 from lab.kubernetes.machine_settings import changed_since
 from lab.probes import until
-from tests.kubernetes.nodes import expire, follow, output_on, problems_on
+from lab.site import Site
+from tests.kubernetes.nodes import expire, follow, output_on, problems_in, problems_on
 
 
 @pytest.fixture(scope="module")
@@ -19,9 +21,39 @@ def cluster(settings_before: dict[str, str]) -> Iterator[Kubeadm]:
         yield built
 
 
+@pytest.fixture
+def laptop(cluster: Kubeadm, tmp_path: Path) -> Site:
+    """It has no cluster file and no certificates, only SSH."""
+    return Site(cluster.lab, tmp_path)
+
+
 @pytest.mark.parametrize("words", ["doctor", "doctor --deep"])
 def test_a_healthy_cluster_has_no_problem(cluster: Kubeadm, words: str) -> None:
     assert problems_on(cluster.first, words) == []
+
+
+def test_the_certificates_on_the_node_are_those_that_etcd_shows(cluster: Kubeadm) -> None:
+    lines = cluster.first.output_of("etcdpilot pki status").splitlines()
+    assert [line.split()[-1] for line in lines if ".crt" in line] == ["ok"] * 5
+
+
+def test_over_ssh_the_cluster_is_checked_saved_and_defragmented(
+    cluster: Kubeadm, laptop: Site
+) -> None:
+    host = ("--host", f"admin@{cluster.first.address}")
+    assert problems_in(laptop.json_output("doctor", "--deep", *host)) == []
+
+    laptop.run("backup", "save", "etcd.db", *host)
+    saved = laptop.run("kv", "export", "--backup", "etcd.db", "/registry/minions/").stdout
+    assert "/registry/minions/h1" in saved
+
+    database = cluster.first.root / "var/lib/etcd/member/snap/db"
+    before = database.stat().st_ino
+    laptop.run("defrag", "--all", "--yes", *host)
+    assert database.stat().st_ino != before  # etcd has written a new file
+
+    assert [each["name"] for each in laptop.json_output("status", *host)["members"]] == ["h1"]
+    cluster.wait_for_api()
 
 
 def test_every_kind_of_object_is_decoded_as_the_api_server_does(cluster: Kubeadm) -> None:
@@ -55,18 +87,18 @@ def test_an_expired_certificate_of_the_api_server_is_found_and_renewed(cluster: 
     node = cluster.first
     expire(node, "apiserver-etcd-client.crt")
     assert node.kill("kube-apiserver") == 1  # its connections would outlast the certificate
-    log = "grep -qs 'expired' /var/log/pods/kube-system_etcd-*/etcd/*.log"
+    log = "grep -qs 'certificate has expired' /var/log/pods/kube-system_etcd-*/etcd/*.log"
     until(lambda: node.run(log, check=False).returncode == 0, PATIENCE, what="etcd's refusal")
 
     first, *_ = problems_on(node)
-    assert first["severity"] == "critical" and "apiserver-etcd-client.crt" in json.dumps(first)
+    assert first["severity"] == "critical" and "apiserver-etcd-client.crt" in first["what"]
     follow(node, first)
 
     cluster.wait_for_api()
     assert problems_on(node) == []
 
 
-def test_expired_certificates_of_etcd_are_found_and_renewed(cluster: Kubeadm) -> None:
+def test_expired_certificates_of_etcd_are_found_and_renewed(cluster: Kubeadm, laptop: Site) -> None:
     node = cluster.first
     files = ("etcd/server.crt", "etcd/peer.crt", "etcd/healthcheck-client.crt")
     expire(node, *files, "apiserver-etcd-client.crt")
@@ -74,6 +106,8 @@ def test_expired_certificates_of_etcd_are_found_and_renewed(cluster: Kubeadm) ->
 
     first, *_ = problems_on(node)
     assert first["severity"] == "critical" and all(file in json.dumps(first) for file in files)
+    over_ssh, *_ = problems_in(laptop.json_output("doctor", "--host", node.address))
+    assert (over_ssh["rule"], over_ssh["commands"]) == (first["rule"], first["commands"])
     follow(node, first)
 
     cluster.wait_for_api()
