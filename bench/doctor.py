@@ -1,5 +1,6 @@
 """Measures `doctor` for three members with TLS, without and with access to the hosts, and compares
-it with `etcdctl endpoint status`.
+it with `etcdctl endpoint status`. `doctor --host` is measured on three test hosts with the files of
+kubeadm, which needs root on Linux. etcdctl has the certificates there, and needs no login.
 
     python -m bench.doctor [--rounds 21] [--etcd DIRECTORY]
 """
@@ -7,11 +8,48 @@ it with `etcdctl endpoint status`.
 from __future__ import annotations
 
 import sys
+from functools import partial
+from pathlib import Path
 
-from bench.harness import Report, command_line, in_turns
+from bench.harness import Report, command_line, in_turns, scratch, seconds
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
+from lab import Lab, why_not
+from lab.probes import until
+from tests.etcd_versions import all_versions
+from tests.hosts.foreign_layouts import KUBEADM, build
 
 BUDGETS = {"doctor --endpoints": 10, "doctor": 40}
+OVER_SSH_BUDGET, RELEASE = 15, "3.5.30"
+ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
+
+
+def over_ssh(report: Report, rounds: int) -> None:
+    etcd = next(each for each in all_versions() if each.version == RELEASE)
+    with Lab.up(3, purpose="doctor") as lab, scratch() as folder:
+        build(lab.hosts, KUBEADM, etcd)
+        addresses = [host.address for host in lab.hosts]
+        files = zip(("cacert", "cert", "key"), (KUBEADM.authority[0], *KUBEADM.client), strict=True)
+        etcdctl = [
+            *(etcd.directory / "etcdctl", "endpoint", "status"),
+            f"--endpoints={','.join(f'https://{each}:2379' for each in addresses)}",
+            *(f"--{name}={lab.hosts[0].root}{path}" for name, path in files),
+        ]
+        status = [ETCDPILOT, "status", "--host", *addresses]
+        until(lambda: lab.controller(status, check=False).returncode == 0, 120)
+        commands = {
+            "etcdctl": etcdctl,
+            "doctor --host, one host": [ETCDPILOT, "doctor", "--host", addresses[0]],
+            "doctor --host, three hosts": [ETCDPILOT, "doctor", "--host", *addresses],
+        }
+        ways = {
+            name: partial(seconds, words, cwd=folder, env=lab.environment())
+            for name, words in commands.items()
+        }
+        with lab.inside_controller():
+            times = in_turns(rounds, ways, warm_up=True)
+    theirs = times.pop("etcdctl")
+    for work, ours in times.items():
+        report.ratio(work, ours, theirs, "etcdctl endpoint status", OVER_SSH_BUDGET)
 
 
 def main() -> int:
@@ -31,6 +69,10 @@ def main() -> int:
     report = Report()
     for work, budget in BUDGETS.items():
         report.ratio(work, times[work], times["etcdctl"], "etcdctl endpoint status", budget)
+    if reason := why_not():
+        report.figure("doctor --host", f"not measured: {reason}")
+    else:
+        over_ssh(report, options.rounds)
     return report.exit_code
 
 

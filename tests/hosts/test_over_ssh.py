@@ -29,6 +29,7 @@ from tests.hosts.test_adopting import ETCD, NEW
 
 ROOT = Path(__file__).parents[2]
 OF_A_BUSY_MACHINE = {"CLU-012", "CLU-013", "CLU-019", "CLU-020", "DISK-002", "HOST-001", "HOST-002"}
+KUBECTL = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
 ON_LOOPBACK = replace(
     ETCDADM,
     files={
@@ -65,6 +66,10 @@ def finding_about(site, hosts, where):
     return until(lambda: [x for x in problems_over_ssh(site, hosts) if where in x["where"]], 60)[0]
 
 
+def run_advice(host, finding):
+    host.run(lines_of(finding)[0])
+
+
 def run_there(host, *words):
     if host.run(f"test -x {ETCDPILOT}", check=False).returncode:
         host.share(Path(sys.base_prefix), ROOT, Path(sys.prefix))
@@ -92,8 +97,11 @@ def test_a_user_with_sudo_reaches_an_etcd_on_the_loopback_address(three_hosts, t
     said = site.run("doctor", *selecting([without_etcd]), code=2).stderr
     assert f"No etcd was found on {without_etcd.address}." in said
 
-    host.run("systemctl stop etcd")
-    assert problems_over_ssh(site, [host])[0]["severity"] == "critical"
+    host.run("echo ETCD_FORCE_NEW_CLUSTER=true >>/etc/etcd/etcd.env")
+    assert problems_over_ssh(site, [host])[0]["rule"] == "CLU-014"
+    host.run("sed -i /FORCE_NEW/d /etc/etcd/etcd.env; systemctl stop etcd")
+    run_advice(host, problems_over_ssh(site, [host])[0])
+    wait_until_healthy(site, [host])
 
 
 def test_a_dead_node_of_kubeadm_is_removed_and_joins_through_kubeadm(three_hosts, tmp_path):
@@ -106,7 +114,7 @@ def test_a_dead_node_of_kubeadm_is_removed_and_joins_through_kubeadm(three_hosts
     hosts[2].power_cut()
     lines = lines_of(finding_about(site, hosts, "control-plane-3"))
     remove = f"etcdpilot member remove control-plane-3 {shlex.join(selecting(hosts))}"
-    assert lines[:2] == [remove, "kubectl delete node control-plane-3"]
+    assert lines[:2] == [remove, f"{KUBECTL} delete node control-plane-3"]
     assert "kubeadm join" in lines[-1] and not [each for each in lines if "replace" in each]
     said = site.run(
         "member", "replace", "control-plane-3", "--via", hosts[0].address, code=3
@@ -127,6 +135,9 @@ def test_a_node_of_kubeadm_is_found_without_its_manifest_and_with_expired_certif
 
     hosts[0].run(f"mv {MANIFEST} /etc/kubernetes/")
     until(lambda: not hosts[0].pids("etcd"), 60)
+    assert lines_of(problems_over_ssh(site, hosts)[0])[0].startswith(
+        "mv /etc/kubernetes/etcd.yaml "
+    )
     redate(hosts, KUBEADM, [KUBEADM.client[0], *(x for x, _ in KUBEADM.certificates)], -1)
     here = problems(run_there(hosts[0], "doctor", "-o", "json").stdout)
     for found in (here, problems_over_ssh(site, hosts)):
@@ -151,6 +162,7 @@ def test_embedded_etcd_is_healthy_and_gets_the_advice_of_its_distribution(
         lambda: site.run("status", *selecting(hosts), code=None).stdout.count(" voting ") == 2, 60
     )
     until(lambda: not problems(run_there(hosts[1], "doctor", "-o", "json").stdout), 60)
+    assert "CLU-030" not in run_there(hosts[1], "doctor").stdout  # a forwarded port
     if LONG:
         until(lambda: not problems_over_ssh(site, hosts[1:2]), 60)
         site.run("backup", "save", "saved.db", *selecting(hosts[1:2]))
@@ -158,7 +170,24 @@ def test_embedded_etcd_is_healthy_and_gets_the_advice_of_its_distribution(
 
     hosts[2].run(f"systemctl stop {UNITS[program]}")
     lines = lines_of(finding_about(site, hosts[:2], "h3"))
-    assert ("k0s start" if program == "k0s" else "kubectl delete node h3") in lines
+    last = "k0s start" if program == "k0s" else " delete node h3"
+    assert [each for each in lines if each.endswith(last)]
+    run_advice(hosts[2], finding_about(site, hosts, "h3"))
+    wait_until_healthy(site, hosts)
+
+
+@only_long
+def test_a_full_disk_and_the_certificate_of_an_embedded_api_server_are_seen(three_hosts, tmp_path):
+    hosts, site = three_hosts.hosts[:1], Site(three_hosts, tmp_path)
+    hosts[0].disk("/var/lib/k0s/etcd", 250)
+    build_k0s(hosts, ETCD[NEW])
+    wait_until_healthy(site, hosts)
+    client = "/var/lib/k0s/pki/apiserver-etcd-client.crt"
+    redate(hosts, replace(KUBEADM, authority=("", "/var/lib/k0s/pki/etcd/ca.key")), [client], -1)
+
+    found = {each["rule"]: each for each in problems_over_ssh(site, hosts)}
+    assert client in found["TLS-001"]["what"] and "DATA-012" in found
+    assert lines_of(found["TLS-001"]) == ["systemctl restart k0scontroller"]
 
 
 @only_long

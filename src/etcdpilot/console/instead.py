@@ -16,6 +16,9 @@ from etcdpilot.observing.own_machine import find_own_etcds, members_at
 def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
     members = Remedy("To change the members:", Command("member --help"))
     save = Command("backup save") if has_file else Command("backup save FILE")
+    new_authority = (
+        "Replace the CA with the tool that created it, and issue all certificates again."
+    )
     # The keys are beginnings of commands.
     table = {
         "plan": members,
@@ -31,8 +34,12 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
             "Only if most machines are gone for good, do the following.",
             manager.recovery,
         ),
+        "pki rotate-ca": Remedy(new_authority),
         "pki": Remedy(
             manager.renewal or "Renew certificates with the tool that created them.",
+            f"That does not help if the CA has expired or is lost. {new_authority}"
+            if manager.renewal
+            else "",
             "To see when they expire:",
             Command("pki status"),
         ),

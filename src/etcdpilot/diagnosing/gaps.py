@@ -49,7 +49,7 @@ def other_hosts(evidence: ClusterEvidence) -> Iterator[Advice]:
     seen = {each.name for each in evidence.installed}
     others = tuple(x.name for x in evidence.members if x.entry and x.entry.name not in seen)
     if others:
-        yield f"files and logs of {listed(others)}: pass the hosts of all members with --host"
+        yield f"files and logs of {listed(others)}: they are read only on hosts that --host names and reaches"
 
 
 def deep_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:

@@ -32,12 +32,20 @@ def options_of(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
     }
 
 
+def with_files(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
+    """Also what is in the files of the members that were found on a machine. Only for rules about
+    options that are set: the others would take an unseen option for a missing one."""
+    running = options_of(evidence)
+    written = {x.name: {**x.options, **running.get(x.name, {})} for x in evidence.installed}
+    return running | written
+
+
 def is_on(options: Mapping[str, str], name: str) -> bool:
     return options.get(name, "false").lower() in ("true", "1", "t")
 
 
 def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for name, options in options_of(evidence).items():
+    for name, options in with_files(evidence).items():
         if is_on(options, "force-new-cluster"):
             yield Finding(
                 "CLU-014",
@@ -50,7 +58,7 @@ def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def no_fsync(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for name, options in options_of(evidence).items():
+    for name, options in with_files(evidence).items():
         if is_on(options, "unsafe-no-fsync"):
             yield Finding(
                 "DATA-009",
@@ -63,7 +71,7 @@ def no_fsync(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def no_strict_check(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for name, options in options_of(evidence).items():
+    for name, options in with_files(evidence).items():
         if options.get("strict-reconfig-check", "true").lower() in ("false", "0", "f"):
             yield Finding(
                 "HOST-006",

@@ -18,9 +18,8 @@ REACHING = (OSError, TimeoutError, asyncssh.Error, asyncssh.KeyImportError, KeyC
 
 def unreachable(name: str, login: SshLogin, error: BaseException) -> HostFailed:
     why, remedy = (reason if login.has_file else reason_without_file)(login, error)
-    return HostFailed(
-        name, f"{name} ({place(login)}) could not be reached over SSH.", why=why, remedy=remedy
-    )
+    who = f"{name} ({place(login)})" if login.has_file else place(login)
+    return HostFailed(name, f"{who} could not be reached over SSH.", why=why, remedy=remedy)
 
 
 def place(login: SshLogin) -> str:

@@ -201,9 +201,10 @@ class Shell:
         )
 
     def _failed(self, doing: str, why: str, remedy: Advice) -> HostFailed:
+        host = "" if self.name == self.login.host else f" ({self.login.host})"
         return HostFailed(
             self.name,
-            f"{self.name} ({self.login.host}) failed while {doing}.",
+            f"{self.name}{host} failed while {doing}.",
             why=why,
             remedy=remedy,
         )

@@ -83,6 +83,10 @@ def kubeadm_directory(etcd: InstalledMember) -> str:
 def of_member(etcd: InstalledMember, kubeadm_directory: str) -> Iterator[UsedCertificate]:
     for path, purpose in named_files(etcd.options, etcd.directory):
         yield UsedCertificate(path, purpose, etcd.where, read(etcd.machine, path))
+    if name := etcd.manager.client_certificate:
+        path = os.path.normpath(f"{etcd.path('trusted-ca-file')}/../{name}")
+        content = read(etcd.machine, path)
+        yield UsedCertificate(path, Purpose.CLIENT, "kube-apiserver", content, is_vital=False)
     clients = {kubeadm.HEALTH_CHECK: "health checks", kubeadm.API_SERVER: "kube-apiserver"}
     for name, user in clients.items() if kubeadm_directory else ():
         path = f"{kubeadm_directory}/{name}"

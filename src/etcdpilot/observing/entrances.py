@@ -84,9 +84,25 @@ def owners_of(endpoint: Endpoint, entries: Sequence[MemberEntry]) -> list[Member
     members listen on 127.0.0.1 too, at the port that they advertise."""
     hosts = {entry: list(advertised_hosts(entry, endpoint.port)) for entry in entries}
     exact = [x for x, own in hosts.items() if endpoint.host in own or endpoint.name in own]
+    # Members that serve only the loopback address, as those of k0s, differ in their peer URLs.
+    inward = [x for x, own in hosts.items() if own and all(map(is_own_machine, own))]
+    beside = [x for x in inward if any(is_at(endpoint.host, url) for url in x.peer_urls)]
+    if len(exact) != 1 and len(beside) == 1:
+        return beside
     if exact or not is_own_machine(endpoint.host):
         return exact
     return [entry for entry, own in hosts.items() if any(map(is_this_machine, own))]
+
+
+def is_at(host: str, peer_url: str) -> bool:
+    """Whether the peer URL is on that host, and is not itself on the loopback address."""
+    try:
+        peer = Endpoint.parse(peer_url).host
+    except SpecError:
+        return False
+    if is_own_machine(peer):
+        return False
+    return peer == host or (is_own_machine(host) and is_this_machine(peer))
 
 
 def advertised_hosts(entry: MemberEntry, port: int) -> Iterator[str]:

@@ -268,7 +268,8 @@ def of_rancher(
         return
     from etcdpilot.rendering.running import configured_options
 
-    if options := configured_options(text):
+    options = configured_options(text)
+    if "listen-client-urls" in options:
         yield InstalledMember(path, options, manager, log, machine)
 
 

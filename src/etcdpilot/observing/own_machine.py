@@ -109,7 +109,7 @@ def endpoints_of(etcd: InstalledMember) -> tuple[str, ...]:
     as a rule."""
     own = client_url(etcd)
     endpoint = Endpoint.parse(own)
-    peers = re.findall(r"=(https?://[^,]+)", etcd.options.get("initial-cluster", ""))
+    peers = filter(is_web_url, (x.partition("=")[2] for x in etcd.urls("initial-cluster")))
     others = (Endpoint(Endpoint.parse(peer).host, endpoint.port, endpoint.secure) for peer in peers)
     return tuple(dict.fromkeys((own, *map(str, others))))
 
@@ -117,13 +117,26 @@ def endpoints_of(etcd: InstalledMember) -> tuple[str, ...]:
 def client_url(etcd: InstalledMember) -> str:
     """Where it answers on its own machine. After their first start, k3s and RKE2 write only where
     it listens."""
-    listening = [x for x in etcd.urls("listen-client-urls") if x.startswith("http")]
+    listening = web_urls(etcd, "listen-client-urls")
     outside = [x for x in listening if not is_loopback(x)]
     if listening and not outside:
         return listening[0]
-    advertised = [x for x in etcd.urls("advertise-client-urls") if x.startswith("http")]
+    advertised = web_urls(etcd, "advertise-client-urls")
     url = next(iter(advertised or outside), f"http://localhost:{DEFAULT_PORT}")
     return url.replace("//0.0.0.0", "//127.0.0.1").replace("//[::]", "//[::1]")
+
+
+def web_urls(etcd: InstalledMember, option: str) -> list[str]:
+    """Without sockets, and without mistakes: a member that does not start must be found too."""
+    return [*filter(is_web_url, etcd.urls(option))]
+
+
+def is_web_url(url: str) -> bool:
+    try:
+        Endpoint.parse(url)
+    except SpecError:
+        return False
+    return "://" in url
 
 
 def is_loopback(url: str) -> bool:

@@ -8,7 +8,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.own_machine import client_url
+from etcdpilot.observing.own_machine import client_url, web_urls
 
 Address = tuple[str, int]
 
@@ -28,11 +28,11 @@ def routes_to(installed: Sequence[InstalledMember]) -> dict[Address, Route]:
     routes: dict[Address, Route] = {}
     for member in installed:
         own = address_of(client_url(member))
-        apart = member.urls("listen-client-http-urls") if member.manager.owns_members else ()
+        apart = web_urls(member, "listen-client-http-urls") if member.manager.owns_members else []
         route = Route(member.machine.name, own, next(map(address_of, apart), own))
         routes.setdefault(address_of(distinct_url(member, installed)), route)
-        for url in (client_url(member), *member.urls("advertise-client-urls")):
-            if url.startswith("http") and address_of(url)[1] == own[1]:
+        for url in (client_url(member), *web_urls(member, "advertise-client-urls")):
+            if address_of(url)[1] == own[1]:
                 routes.setdefault(address_of(url), route)
         for peer in peer_addresses(member):
             routes.setdefault(peer, Route(member.machine.name, peer, peer))
@@ -52,8 +52,8 @@ def distinct_url(member: InstalledMember, installed: Sequence[InstalledMember]) 
 
 
 def peer_addresses(member: InstalledMember) -> list[Address]:
-    urls = (*member.urls("initial-advertise-peer-urls"), *member.urls("listen-peer-urls"))
-    return [address_of(each) for each in urls if each.startswith("http")]
+    urls = web_urls(member, "initial-advertise-peer-urls") + web_urls(member, "listen-peer-urls")
+    return [address_of(each) for each in urls]
 
 
 def address_of(url: str) -> Address:

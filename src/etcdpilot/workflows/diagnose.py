@@ -16,6 +16,7 @@ from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -23,6 +24,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.managers import Manager, manager_shown_by
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.returned import ReturnedMember
@@ -55,6 +57,7 @@ if TYPE_CHECKING:
 CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
+FREE_BLOCKS = 'stat -f -c "%a %S" -- "$1"'
 RETURNED = "CLU-025"  # looked for each time, unlike the findings about certificates
 
 
@@ -68,6 +71,7 @@ async def diagnose_external_cluster(
 ) -> Diagnosis:
     """Of a cluster that is known by its endpoints."""
     known = with_recent_certificates(earlier)
+    room = asyncio.ensure_future(room_on_hosts(config.installed))
     async with open_endpoints(config) as connection:
         effort = effort or effort_after(earlier)
         evidence = await ask_members(connection, effort=effort)
@@ -99,7 +103,7 @@ async def diagnose_external_cluster(
         admission=admission,
         installed=config.installed,
         shown_manager=manager_shown_by_members(evidence.members),
-        room=tuple(room_of(here)),
+        room=await room if hosts else tuple(room_of(here)),
         consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
@@ -158,6 +162,21 @@ def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
             data = Path(command_line_options(member.arguments.value).get("data-dir", "/nowhere"))
             if data.is_dir():
                 yield member.name, free_bytes(data)
+
+
+async def room_on_hosts(installed: Iterable[InstalledMember]) -> tuple[tuple[str, int], ...]:
+    """The same for members on the hosts of --host, unless they have no data directory."""
+
+    async def of(member: InstalledMember) -> tuple[tuple[str, int], ...]:
+        try:
+            said = await member.machine.run("measuring its disk", FREE_BLOCKS, member.data)
+            blocks, size = map(int, said.split())
+        except (HostFailed, ValueError):
+            return ()
+        return ((member.name, blocks * size),)
+
+    found = await asyncio.gather(*(of(each) for each in installed if each.machine.is_remote))
+    return tuple(pair for each in found for pair in each)
 
 
 async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.NONE) -> Diagnosis:

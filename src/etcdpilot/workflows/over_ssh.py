@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from importlib import import_module
 
 from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
@@ -42,6 +43,8 @@ from etcdpilot.observing.routes import Address, Route, address_of, distinct_url,
 LATE_SECONDS = 5.0  # for the other hosts to accept the login, once one has answered
 PROBE_SECONDS = 1.0
 CLOSING_SECONDS = 2.0
+# Imported while the hosts answer, which takes about as long.
+NEEDED_NEXT = ("etcdpilot.pki.reading", "etcdpilot.etcd.client", "etcdpilot.observing.evidence")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +71,10 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
     machines = [RemoteMachine(login, thread, MENTIONS.pattern) for login in logins]
     with ExitStack() as stack:
         stack.callback(close, machines, thread)
-        answers = thread.begin(look_at_all(machines)).result()
+        looking = thread.begin(look_at_all(machines))
+        for module in NEEDED_NEXT:
+            import_module(module)
+        answers = looking.result()
         seen = [each for each in answers if isinstance(each, HostFindings)]
         failed = [each for each in answers if isinstance(each, HostFailed)]
         members = chosen_members(seen, failed, endpoints)

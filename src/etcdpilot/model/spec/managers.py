@@ -65,6 +65,11 @@ class Manager:
         return frozenset()
 
     @property
+    def client_certificate(self) -> str:
+        """That of its kube-apiserver, from the folder of etcd's CA, if no manifest names it."""
+        return ""
+
+    @property
     def options_place(self) -> str:
         """Where the options of etcd are changed; empty if that is its unit."""
         return ""
@@ -109,7 +114,7 @@ class Manager:
 
     def after_removal(self, member: Word) -> Remedy:
         return Remedy(
-            f"The etcd of {member} ends by itself. Disable its service. Rename its data directory before it "
+            f"The etcd of {name_of(member)} ends by itself. Disable its service. Rename its data directory before it "
             "joins again."
         )
 
@@ -123,7 +128,7 @@ class Manager:
     @property
     def restoring(self) -> Remedy:
         return Remedy(
-            "Stop etcd on every host:",
+            "Stop etcd on every host that is left:",
             self.stop,
             "On each, rename the data directory, and restore the same snapshot:",
             RESTORE,
@@ -204,7 +209,7 @@ class Kubeadm(Manager):
         return Remedy(
             self.stop,
             "Wait until the kubelet has ended etcd, which takes up to a minute. Then:",
-            Command.shell("mv /etc/kubernetes/etcd.yaml {}/", MANIFESTS),
+            self.resume,
         )
 
     @property
@@ -232,11 +237,18 @@ class Kubeadm(Manager):
             Command.shell("kubeadm join … --control-plane --certificate-key KEY"),
         )
 
+    def deletion(self, node: Word) -> Command:
+        """root has no kubeconfig of its own as a rule."""
+        return Command.shell("kubectl --kubeconfig /etc/kubernetes/admin.conf delete node {}", node)
+
     def after_removal(self, member: Word) -> Remedy:
+        deletion = Remedy("On a control plane node that works:", self.deletion(member))
         return Remedy(
-            Command.shell("kubectl delete node {}", member) if self.is_stacked else "",
-            "If the same machine joins again, copy its data directory first. Then reset it: "
-            + Command.shell("kubeadm reset"),
+            deletion if self.is_stacked else "",
+            f"Only if {name_of(member)} itself joins again: on that machine, and on no other, copy etcd's data "
+            "directory, then run "
+            + Command.shell("kubeadm reset")
+            + ". It deletes the data of the node.",
         )
 
     @property
@@ -253,7 +265,8 @@ class Kubeadm(Manager):
                 "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/kube-apiserver.yaml {}/", MANIFESTS
             ),
             Command.shell("systemctl restart {}", self.unit),
-            "Delete each node that is gone for good: " + Command.shell("kubectl delete node NAME"),
+            "Delete each node that is gone for good:",
+            self.deletion(Placeholder("NAME")),
         )
 
 
@@ -323,13 +336,27 @@ class K3s(Manager):
         """A member has the name of its node, and eight hex digits."""
         node = re.sub(r"-[0-9a-f]{8}$", "", member) if isinstance(member, str) else member
         return Remedy(
-            Command.shell("kubectl delete node {}", node),
-            f"If the same machine joins again, stop {self.name} there, and rename {self.database}.",
+            f"On a server that works, delete the node. {self.name} then removes its member, if that is left:",
+            self.kubectl.plus("delete node {}", node),
+            f"Only if {name_of(node)} itself joins again: on that machine, and on no other, stop {self.name} and "
+            f"rename {self.database}.",
         )
 
     @property
+    def kubectl(self) -> Command:
+        return Command.shell("k3s kubectl")
+
+    @property
+    def client_certificate(self) -> str:
+        return "client.crt"
+
+    @property
+    def directory(self) -> str:
+        return self.data or f"/var/lib/rancher/{self.program}"
+
+    @property
     def database(self) -> str:
-        return f"{self.data or f'/var/lib/rancher/{self.program}'}/server/db"
+        return f"{self.directory}/server/db"
 
     def reset(self, command: Command) -> Remedy:
         return Remedy(
@@ -372,7 +399,13 @@ class Rke2(K3s):
 
     @property
     def stop(self) -> Command:
-        return Command.shell("rke2-killall.sh")
+        return Command.shell("rke2-killall.sh", remark="# also stops all pods of the node")
+
+    @property
+    def kubectl(self) -> Command:
+        return Command.shell(
+            "{}/bin/kubectl --kubeconfig /etc/rancher/rke2/rke2.yaml", self.directory
+        )
 
     @property
     def restart(self) -> Remedy:
@@ -410,6 +443,10 @@ class K0s(Manager):
         return frozenset({"CLU-024"})  # it advertises the loopback address
 
     @property
+    def client_certificate(self) -> str:
+        return "../apiserver-etcd-client.crt"
+
+    @property
     def options_place(self) -> str:
         return "Change `spec.storage.etcd.extraArgs` in k0s.yaml, and restart k0s."
 
@@ -436,9 +473,15 @@ class K0s(Manager):
 
     def after_removal(self, member: Word) -> Remedy:
         return Remedy(
-            "If the same machine joins again, stop k0s there, and copy its data directory. Then reset it: "
-            + Command.shell("k0s reset"),
+            f"Only if {name_of(member)} itself joins again: on that machine, and on no other, stop k0s, copy its "
+            "data directory, then run "
+            + Command.shell("k0s reset")
+            + ". It deletes the data of the node.",
         )
+
+
+def name_of(member: Word) -> str:
+    return member if isinstance(member, str) else member.text
 
 
 PLAIN = Manager()

@@ -38,4 +38,8 @@ def for_external_cluster(remedy: Advice, manager: Manager = PLAIN, latest: str =
             return Command("backup show {}", path, selects=False).plus("{}", command.words[3:])
         return INSTEAD.get(command, command)
 
+    if manager.serves_only_its_node and Command("member list") in Remedy(remedy).commands:
+        return Remedy(
+            f"Each member of {manager.name} serves only its own host. Pass the hosts of all members with --host."
+        )
     return Remedy(manager.corrected(remedy)).replacing(instead)
