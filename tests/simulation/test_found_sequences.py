@@ -205,3 +205,31 @@ def test_a_member_that_is_to_be_replaced_on_its_host_is_defragmented_too(begin):
     assert "retire" in user.members[1]
     user.type("recover nospace --keep-revisions 0")
     assert not any(each.store.is_full for each in user.world.processes)
+
+
+def test_a_change_to_http_is_taken_back_for_a_replacement_that_has_begun(begin):
+    user = begin()
+    user.type(f"member replace etcd-1 --host {HOSTS[3]}", killed_at="start etcd-1")
+    user.site.write(user.site.read() | {"tls": {"mode": "off"}})
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_one_of_two_hosts_that_a_destruction_has_left_behind_is_freed_also_without_data(begin):
+    user = begin()
+    user.type("member remove etcd-0")
+    fault(user, "lose", 0)
+    fault(user, "wipe", 0)
+    user.type("destroy --gone etcd-1")
+    settle(user)
+    assert why_unhealthy(user) == ""
+
+
+def test_adopted_members_are_not_restarted_with_expired_certificates(begin):
+    user = begin(origin="adopted")
+    edit(user, "option", 0)
+    user.type("apply", killed_at="install etcd")
+    user.world.pass_time(400 * DAY)
+    assert followable(user, user.type("member remove etcd-0"))[0][:2] == ("pki", "rescue")
+    settle(user)
+    assert why_unhealthy(user) == ""

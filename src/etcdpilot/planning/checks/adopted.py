@@ -17,7 +17,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.platforms.belonging import has_adopted_data
 from etcdpilot.platforms.choosing import platform_of
 
@@ -81,6 +81,9 @@ def expired_peer_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Ite
     """A member that restarts or joins could not connect to such peers, also with a new certificate
     of its own. They may leave, and one may restart if it is the only one."""
     expired = expired_originals(inputs, Purpose.PEER) if inputs.wanted.issues_certificates else ()
+    if refusal := futile_start(inputs, steps, expired):
+        yield refusal
+        return
     for step in steps:
         if Trait.MEETS_PEERS_AGAIN not in step.traits:
             continue
@@ -94,6 +97,26 @@ def expired_peer_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Ite
                 "I12",
             )
             return
+
+
+def futile_start(
+    inputs: PlanningInput, steps: tuple[Step, ...], expired: tuple[str, ...]
+) -> Refusal | None:
+    """Without a quorum, a start would wait for members that cannot connect."""
+    known = inputs.observed.membership
+    if known.quorum.holds or len(known.voters) <= 1:
+        return None
+    written = {name for step in steps if isinstance(step, WriteFiles) for name in step.hosts}
+    started = {name for step in steps if Trait.STARTS in step.traits for name in step.hosts}
+    names = tuple(name for name in expired if name in started - written)
+    if not names:
+        return None
+    return Refusal(
+        f"Cannot start the cluster: the peer certificates of {listed(names)} have expired.",
+        "The other members would refuse their connections.",
+        renewing_originals(inputs, names),
+        "I12",
+    )
 
 
 def renewing_originals(inputs: PlanningInput, names: tuple[str, ...]) -> Remedy:

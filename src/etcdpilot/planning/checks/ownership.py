@@ -163,8 +163,9 @@ def way_to_free(inputs: PlanningInput, names: tuple[str, ...]) -> Advice:
     """`destroy --gone` leaves hosts behind. Only suggested if they are too few for a quorum, and
     the others are empty. Otherwise the cluster may work, with only its state directory missing."""
     wanted, hosts = inputs.wanted, inputs.observed.reachable
-    empty = [name for name in wanted.names if name in hosts and not hosts[name].data.has_member]
-    is_left_behind = len(names) < len(empty) == len(wanted.names) - len(names)
+    others = wanted.names.difference(names)
+    are_empty = all(name in hosts and not hosts[name].data.has_member for name in others)
+    is_left_behind = are_empty and len(names) <= len(others)
     if not is_left_behind or not wanted.abilities.uses_ssh:
         return ""
     return Remedy(

@@ -128,7 +128,7 @@ def ways_to_replace(refused: Plan, inputs: PlanningInput) -> Iterator[Advice]:
 
 def ways_to_take_back(inputs: PlanningInput) -> Iterator[Advice]:
     """For refused changes that no member has made yet."""
-    absent = inputs.wanted.names - inputs.observed.membership.names
+    absent = inputs.wanted.names - inputs.observed.membership.voters
     lost = tuple(
         sorted({*map(plain_name, (*lost_members(inputs), *leaving_down(inputs))), *absent})
     )
