@@ -170,6 +170,7 @@ async def forced_twice(cluster: RawCluster, client: CoreClient) -> None:
         member = cluster.members[name]
         member.start(cluster.initial_cluster, "existing", "--force-new-cluster")
         await member.up()
+        await client.at(member.client_url).kv.put("alone", name, timeout=60)
         await asyncio.sleep(1)
         member.kill()  # otherwise the other survivor would connect to it
     for name in ("a", "b"):
@@ -219,15 +220,19 @@ async def removed(cluster: RawCluster, client: CoreClient) -> None:
     cluster.members["b"].kill()
 
 
+def elsewhere(port: int) -> str:
+    """Still loopback, but in a spelling that `doctor` takes for the address of another machine."""
+    return f"http://[::ffff:127.0.0.2]:{port}"
+
+
 def at_other_address(*names: str) -> Break:
-    """Give these members peer URLs with 127.0.0.2. `doctor` does not count this address as
-    localhost, so the members seem to be on other machines."""
+    """Give these members peer URLs with which they seem to be on another machine."""
 
     async def move(cluster: RawCluster, client: CoreClient) -> None:
         ids = {each.name: each.id for each in (await client.cluster.list()).members}
         for name in names:
             member = cluster.members[name]
-            url = f"http://127.0.0.2:{member.peer_port}"
+            url = elsewhere(member.peer_port)
             await client.cluster.update(ids[name], [url])
             member.kill()
             await started_again(cluster, member, "--listen-peer-urls", url)

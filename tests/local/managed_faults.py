@@ -4,7 +4,8 @@ Unlike in `real_faults.py`, `doctor` also uses the cluster file and the hosts.""
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -24,16 +25,25 @@ class ManagedFault:
     where: str = "cluster"
 
 
-def first_of_managed(fault: ManagedFault, etcd: Path, folder: Path) -> dict[str, Any]:
-    """Start a cluster, break it, and ask `doctor`."""
+@contextmanager
+def broken_cluster(fault: ManagedFault, etcd: Path, folder: Path) -> Iterator[Cluster]:
     cluster = Cluster.at(folder)
     try:
         cluster.begin_with(3, "--etcd", str(etcd))
         fault.cause(cluster)
-        findings = cluster.run("doctor", "-o", "json", code=None).document["findings"]
-        return findings[0] if findings else {}
+        yield cluster
     finally:
         cluster.close()
+
+
+def findings_of(cluster: Cluster) -> list[dict[str, Any]]:
+    return cluster.run("doctor", "-o", "json", code=None).document["findings"]
+
+
+def first_of_managed(fault: ManagedFault, etcd: Path, folder: Path) -> dict[str, Any]:
+    """Start a cluster, break it, and ask `doctor`."""
+    with broken_cluster(fault, etcd, folder) as cluster:
+        return next(iter(findings_of(cluster)), {})
 
 
 def lost_data(cluster: Cluster) -> None:

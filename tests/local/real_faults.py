@@ -7,8 +7,8 @@ report first.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -24,6 +24,8 @@ from etcdpilot.workflows.diagnose import diagnose_external_cluster
 from tests.local import fault_causes as by
 from tests.local.fault_causes import MIB, PASSWORD, Break
 from tests.local.raw_etcd import Binaries, Pki, RawCluster
+
+KEPT = "written before the fault"
 
 
 @dataclass(frozen=True)
@@ -75,8 +77,11 @@ async def diagnosed(
     return await diagnose_external_cluster(config)
 
 
-async def first_finding(fault: RealFault, binaries: Binaries, folder: Path) -> Finding | None:
-    """Start a cluster, break it, and ask `doctor`."""
+@asynccontextmanager
+async def broken(
+    fault: RealFault, binaries: Binaries, folder: Path
+) -> AsyncIterator[tuple[RawCluster, list[str]]]:
+    """A cluster with this fault, and the endpoints that its user has."""
     async with RawCluster(
         binaries, folder, members=fault.members, tls=fault.tls, extra=fault.flags
     ) as cluster:
@@ -84,12 +89,19 @@ async def first_finding(fault: RealFault, binaries: Binaries, folder: Path) -> F
         client = client_of(cluster)
         await settled(client)
         try:
+            # Twice, because --force-new-cluster drops a write whose commit the WAL does not record.
+            for _ in range(2):
+                await client.kv.put("kept", KEPT)
             await fault.cause(cluster, client)
         finally:
             await client.close()
-        found = await diagnosed(
-            cluster, [*endpoints, *fault.more], plain=fault.plain, stranger=fault.stranger
-        )
+        yield cluster, [*endpoints, *fault.more]
+
+
+async def first_finding(fault: RealFault, binaries: Binaries, folder: Path) -> Finding | None:
+    """Start a cluster, break it, and ask `doctor`."""
+    async with broken(fault, binaries, folder) as (cluster, endpoints):
+        found = await diagnosed(cluster, endpoints, plain=fault.plain, stranger=fault.stranger)
         return next(iter(found.findings), None)
 
 

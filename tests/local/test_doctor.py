@@ -1,4 +1,4 @@
-"""`doctor` finds the faults of real clusters. `lab/doctor` has more of them."""
+"""`doctor` finds the faults of real clusters, and its first remedy works. The long form has all."""
 
 from __future__ import annotations
 
@@ -23,10 +23,12 @@ from etcdpilot.state.runs import recorded
 from tests.extent import LONG
 from tests.local.changing import Cluster
 from tests.local.commands import Folder
+from tests.local.following import WAYS, first_of, follow
 from tests.local.managed_faults import (
     MANAGED,
     ManagedFault,
-    first_of_managed,
+    broken_cluster,
+    findings_of,
     is_named_first,
     other_option,
 )
@@ -34,10 +36,9 @@ from tests.local.raw_etcd import Binaries, RawCluster, found_binaries, usual_bin
 from tests.local.real_faults import (
     FAULTS,
     RealFault,
+    broken,
     client_of,
-    first_finding,
     healthy_findings,
-    is_as_expected,
     settled,
 )
 from tests.states import writing
@@ -55,20 +56,35 @@ FEW = (
 @pytest.mark.parametrize(
     "fault", [each for each in FAULTS if LONG or each.title in FEW], ids=lambda fault: fault.title
 )
-async def test_the_first_finding_is_the_cause_of_the_fault(
-    fault: RealFault, tmp_path: Path
+@pytest.mark.timeout(400)
+async def test_the_first_finding_is_the_cause_and_its_remedy_works(
+    fault: RealFault, folder: Folder, tmp_path: Path
 ) -> None:
     releases = [each for each in found_binaries() if fault.is_of(Version.parse(each.version))]
-    found = await first_finding(fault, releases[-1], tmp_path / "cluster")
-    assert is_as_expected(fault, found), found
+    async with broken(fault, releases[-1], tmp_path / "cluster") as (cluster, endpoints):
+        await follow(fault, cluster, folder, await first_of(fault, cluster, endpoints, folder))
+
+
+def test_every_way_belongs_to_a_fault() -> None:
+    assert WAYS.keys() <= {each.title for each in FAULTS}
 
 
 @pytest.mark.parametrize("fault", MANAGED if LONG else MANAGED[-1:], ids=lambda fault: fault.title)
-def test_with_a_cluster_file_the_first_finding_is_the_cause_as_well(
+def test_with_a_cluster_file_the_first_command_repairs_the_cluster(
     fault: ManagedFault, tmp_path: Path
 ) -> None:
-    found = first_of_managed(fault, usual_binaries()[-1].etcd, tmp_path)
-    assert is_named_first(fault, found), found
+    with broken_cluster(fault, usual_binaries()[-1].etcd, tmp_path) as cluster:
+        first = findings_of(cluster)[0]
+        assert is_named_first(fault, first), first
+        words = first["commands"][0]["argv"][1:]
+        if words == ["plan"]:  # it shows the differences, and leaves the decision to a person
+            assert "max-txn-ops" in cluster.run("plan", code=None).out
+            words = ["apply"]
+        cluster.run(*words, "--yes")
+        left = [each for each in findings_of(cluster) if each["rule"] == fault.rule]
+        assert not left
+        assert "from the beginning" in cluster.run("kv", "get", "kept").out
+        cluster.run("health")
 
 
 def test_a_change_in_progress_is_not_reported_as_interrupted(tmp_path: Path) -> None:

@@ -44,6 +44,29 @@ def test_two_lost_members_are_replaced_before_a_removal_that_waits(begin):
     assert voters(user) == ["etcd-0", "etcd-2", "etcd-3", "etcd-4"]
 
 
+@pytest.mark.parametrize("loss", ["lose", "wipe"])
+def test_the_replacement_of_one_of_two_lost_members_leads_to_that_of_the_other(begin, loss):
+    user = begin(members=5)
+    fault(user, loss, 0)
+    fault(user, loss, 1)
+    refused = user.type_literally(followable(user, user.type("doctor"))[0])
+    assert refused.code == 3 and "etcd-0 cannot join while etcd-1" in refused.text
+    assert user.type_literally(followable(user, refused)[0]).code == 0, user.transcript[-1]
+    assert len(voters(user)) == len(user.world.processes) == 5
+
+
+def test_of_two_lost_members_of_an_external_cluster_one_is_removed_first(begin):
+    user = begin(members=5, origin="external", tls="off")
+    fault(user, "wipe", 0)
+    fault(user, "wipe", 1)
+    assert followable(user, user.type("member replace etcd-0"))[0][:2] == ("member", "remove")
+    for verb in ("remove", "replace"):
+        first = followable(user, user.type("doctor"))[0]
+        assert first[:2] == ("member", verb)
+        user.type_literally(first)
+    assert len(voters(user)) == len(user.world.processes) == 4
+
+
 def test_after_a_restore_a_change_of_tls_does_not_wait_for_a_lost_host(begin):
     user = begin()
     fault(user, "lose", 0)

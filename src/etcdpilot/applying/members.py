@@ -12,11 +12,14 @@ from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import NotYet, Rejected, UnknownOutcome
-from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
@@ -32,11 +35,13 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.cluster import Cluster
 
 PATIENCE = 60.0
+SETTLING = 15.0  # seconds in which members that run are connected again
 
 
 async def add_learner(step: AddLearner, context: StepContext) -> AsyncIterator[str]:
     """Identified by its peer URL, so that a repetition finds a member that was already added."""
     await end_completed_downgrade(context.connection)
+    began, has_looked = context.clock.monotonic(), False
     async for why in change_list(
         lambda there: any(set(entry.peer_urls) & set(step.peer_urls) for entry in there),
         lambda cluster: cluster.add_learner(step.peer_urls),
@@ -44,6 +49,9 @@ async def add_learner(step: AddLearner, context: StepContext) -> AsyncIterator[s
     ):
         if "unhealthy cluster" in why:
             why = "all members must have been connected for 5 seconds"
+            if not has_looked and context.clock.monotonic() - began > SETTLING:
+                has_looked = True
+                await require_voters(step, context)
         yield f"waiting until etcd accepts another member: {why}"
     # The answer to the request may have been lost, and with it the client's own check.
     for entry in await entries(context.connection):
@@ -51,6 +59,29 @@ async def add_learner(step: AddLearner, context: StepContext) -> AsyncIterator[s
             from etcdpilot.etcd.learners import added_as_voter  # with gRPC
 
             raise added_as_voter(entry.id)
+
+
+async def require_voters(step: AddLearner, context: StepContext) -> None:
+    """Refused if waiting does not help. Newer releases of etcd add a member while a minority is
+    down, so the plan does not refuse that."""
+    now = await context.membership()
+    down = {name: each for name, each in now.unusable.items() if each.is_gone}
+    if not down or not now.quorum.holds:
+        return
+    name = plain_name(next(iter(down)))
+    remedy = Remedy(f"Start {name}, or else remove it:", Command("member remove {}", name))
+    if context.wanted.has_hosts:
+        replace = Command("member replace {}", name)
+        try:
+            await context.hosts.host(name)
+        except HostFailed:
+            replace = replace.plus("--host HOST")
+        remedy = Remedy(f"If {name} cannot be started, replace it too. Then both join:", replace)
+    raise Refused(
+        f"{step.member} cannot join while {described(down)}.",
+        why="etcd accepts no new member until the failed voters run again, or are removed.",
+        remedy=remedy,
+    )
 
 
 async def change_list(

@@ -338,7 +338,10 @@ def key_pair(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
             else "Its group has access to the key."
         )
         what = f"has a key file with mode {use.key_mode & 0o7777:04o}"
-        yield Finding("TLS-009", Severity.ERROR, use.where, what, why, "chmod 600 on the key file")
+        remedy = "Give the key file the mode 0600" + (
+            ": " + APPLY if use.issuer is IssuedBy.ETCDPILOT else ", with `chmod 600`."
+        )
+        yield Finding("TLS-009", Severity.ERROR, use.where, what, why, remedy)
 
 
 def strength(
