@@ -34,7 +34,7 @@ from etcdpilot.model.reports.contents import Contents, Undecodable
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health import Proof
-from etcdpilot.model.reports.peers import OpenConnections, PeerListener, Signer
+from etcdpilot.model.reports.peers import OpenConnections, PeerListener, SigningCa
 from etcdpilot.model.reports.status import Backups, MissingSchedule
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
@@ -110,7 +110,9 @@ def apart(number: int, **listener: Any) -> Any:
 
 def signed_by(*key_ids: str) -> list[Any]:
     return [
-        member(number, peer=PeerListener("https://peer", Port.RESPONDS, signer=Signer(CA, key_id)))
+        member(
+            number, peer=PeerListener("https://peer", Port.RESPONDS, signer=SigningCa(CA, key_id))
+        )
         for number, key_id in enumerate(key_ids, 1)
     ]
 
@@ -211,7 +213,7 @@ FAULTS: dict[str, Fault] = {
         "m1, m2 and m3",
     ),
     "a member has certificates of another CA": (
-        cluster_evidence(*signed_by("aa", "aa"), apart(3, signer=Signer(CA, "bb"))),
+        cluster_evidence(*signed_by("aa", "aa"), apart(3, signer=SigningCa(CA, "bb"))),
         "TLS-020",
         "m3",
     ),
@@ -233,6 +235,11 @@ FAULTS: dict[str, Fault] = {
     "a role lacks a prefix": (
         cluster_evidence(member(2, metrics={"denied": (("Range", 20),)})),
         "AUTH-006",
+        "cluster",
+    ),
+    "a member was left out of a recovery": (
+        cluster_evidence(dead(4, entry=None), **desired(zones=(("m4", ""),))),
+        "TOOL-002",
         "cluster",
     ),
     "a member advertises localhost": (

@@ -12,10 +12,10 @@ from etcdpilot.applying.health import prove
 from etcdpilot.applying.services import copied_text
 from etcdpilot.console.plans import ProgressPrinter
 from etcdpilot.console.progress import ProgressDisplay
-from etcdpilot.console.status import status_text, suggested_commands, summary, worst_text
+from etcdpilot.console.status import findings_text, status_text, summary
 from etcdpilot.console.text import wrapped
 from etcdpilot.etcd.errors import Failure
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.answers import Header, MemberEntry
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -23,15 +23,13 @@ from etcdpilot.model.plans.events import Waiting
 from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.progress import DownloadProgress, listener, reported
 from etcdpilot.model.reports.status import Backups, MissingSchedule
-from etcdpilot.model.spec.cluster import HostKind, Roster, RosterEntry
-from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.observing.members import SILENT
 from etcdpilot.observing.status import status_of
 from tests.doubles.simulated_members import simulated_status
-from tests.unit.clusters import cluster
 
 ROSTER = Roster("dev", (RosterEntry("etcd-0", ("http://a:2380",), ("http://a:2379",)),))
 MEMORY = RecordedState(token="", cluster_id="", member_ids=())
@@ -125,24 +123,6 @@ def test_without_a_terminal_a_long_wait_is_reported_once(
     assert capsys.readouterr().out == "… waiting for quorum\n"
 
 
-def test_status_names_the_command_for_a_member_that_is_down() -> None:
-    entries = (MemberEntry(1, "etcd-0", ("http://a:2380",), ("http://a:2379",), False),)
-    observed = EtcdObservation(
-        Known(entries), (("etcd-0", Unknown("it does not accept connections")),)
-    )
-    found = status_of(ROSTER, observed, None, {}, MEMORY)
-    without_quorum = Remedy(*suggested_commands(found, cluster()))
-    with_quorum = Remedy(*suggested_commands(replace(found, quorum=Quorum(3, 2)), cluster()))
-    assert (
-        "etcdpilot apply" in with_quorum
-        and "etcdpilot member replace etcd-0 --host HOST" in with_quorum
-    )
-    assert "etcdpilot recover quorum" in without_quorum and "replace" not in without_quorum
-    assert suggested_commands(found, cluster(kind=HostKind.LOCAL)) == [
-        "  To start what is down:  etcdpilot up"
-    ]
-
-
 def test_status_says_only_how_to_build_a_cluster_that_does_not_exist() -> None:
     observed = EtcdObservation(SILENT, (("etcd-0", SILENT),))
     found = status_of(ROSTER, observed, None, {}, MEMORY)
@@ -157,12 +137,24 @@ def test_status_says_only_how_to_build_a_cluster_that_does_not_exist() -> None:
     )
 
 
-def test_status_does_not_report_a_dead_member_twice() -> None:
+def test_status_gives_the_remedy_of_the_first_finding_and_names_other_urgent_ones() -> None:
     observed = EtcdObservation(SILENT, (("etcd-0", SILENT),))
-    found = status_of(ROSTER, observed, None, {}, MEMORY)
-    worst = Finding("CLU-004", Severity.ERROR, "etcd-0", "The member is down.", "", "")
-    assert "is down" not in worst_text(replace(found, worst=worst))
-    assert "is down" in worst_text(replace(found, worst=replace(worst, where="dev")))
+    found = status_of(ROSTER, observed, None, {}, MEMORY).judged_by(
+        Finding(rule, severity, "etcd-0", f"What of {rule}.", "", f"Remedy of {rule}.")
+        for rule, severity in (
+            ("CLU-004", Severity.CRITICAL),
+            ("DATA-012", Severity.ERROR),
+            ("DATA-007", Severity.WARNING),
+            ("TLS-001", Severity.WARNING),
+        )
+    )
+    assert findings_text(found).splitlines() == [
+        "! etcd-0: What of CLU-004. [CLU-004]",
+        "  To do: Remedy of CLU-004.",
+        "! etcd-0: What of DATA-012. [DATA-012]",
+        "! etcd-0: What of TLS-001. [TLS-001]",
+        "  To see all findings, use `doctor` in place of `status`.",
+    ]
 
 
 @pytest.mark.parametrize("is_member", [True, False])

@@ -18,8 +18,7 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
-from etcdpilot.console.looking import look_at_status, run_check
-from etcdpilot.model.advice import Command
+from etcdpilot.console.looking import judge_status, run_check
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
@@ -29,36 +28,34 @@ if TYPE_CHECKING:
 @click.command(cls=HostListCommand)
 @shared(FILE, OUTPUT, ENDPOINTS)
 def status(call: Invocation) -> None:
-    """Show the state of every member. Exits with 1 if the cluster is not healthy. Changes
-    nothing."""
-    chosen = call.choose_cluster()
-    found = run_check(look_at_status(chosen, call.external))
+    """Show the state of every member. If something is wrong, also the first finding of `doctor`.
+    Exits with 1 if the cluster is not healthy. Changes nothing."""
+    chosen, is_shown = call.choose_cluster(), False
+
+    def show_members(found: Status) -> None:
+        """Only once. A diagnosis can take some seconds, and nobody shall wait for it."""
+        nonlocal is_shown
+        if not call.wants_json and not is_shown:
+            say(looks.members_text(found))
+        is_shown = True
+
+    found = run_check(judge_status(chosen, call.external, show_members))
     if call.wants_json:
         from etcdpilot.console import documents
 
         click.echo(documents.dump(documents.status_document(found)))
     else:
-        say(looks.status_text(found))
+        show_members(found)
         say_what_to_do(found, chosen)
-    sys.exit(0 if found.healthy else 1)
+    sys.exit(1 if found.is_bad else 0)
 
 
 def say_what_to_do(found: Status, chosen: SelectedCluster | ExternalCluster) -> None:
     from etcdpilot.workflows.status import unfinished_work
 
+    for text in filter(None, (looks.findings_text(found), looks.reminders_text(found))):
+        say(text)
     if isinstance(chosen, SelectedCluster):
         work = unfinished_work(chosen.state)
-        if work.destruction and not found.healthy:
-            say("! Somebody has begun to destroy this cluster. To finish:  " + Command("destroy"))
-            return
-        if work.restore is not None:
-            unfinished = f"! The {work.restore.kind.value} is not finished. To continue:  "
-            say(unfinished + work.restore.command)
-            return
-        if not found.healthy:
-            for line in looks.suggested_commands(found, chosen.wanted):
-                say(line)
-        if work.rotation is not None:
+        if work.rotation is not None and not (work.destruction or work.restore):
             say("! " + work.rotation.reminder)
-    if worst := looks.worst_text(found):
-        say(worst)

@@ -43,7 +43,9 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
     )
     return {
         "cluster": {
-            **fields_of(status, "name", "id", "healthy", "revision", "leader"),
+            **fields_of(status, "name", "id"),
+            "healthy": not status.is_bad,
+            **fields_of(status, "revision", "leader"),
             "quorum": quorum_document(status.quorum),
             "tolerance": status.quorum.tolerance,
             "version": status.version,

@@ -38,18 +38,26 @@ async def look_at_status(
 ) -> Status:
     from etcdpilot.workflows import opening
     from etcdpilot.workflows.status import status_of_cluster, status_of_external_cluster
-    from etcdpilot.workflows.status_certificates import (
-        with_certificates,
-        with_external_certificates,
-    )
 
     if isinstance(chosen, ExternalCluster):
-        config = chosen.config()
-        found = await status_of_external_cluster(config, chosen.name)
-        return await with_external_certificates(found, config)
+        return await status_of_external_cluster(chosen.config(), chosen.name)
     async with opening.open_cluster(chosen.wanted, chosen.state) as context:
         external.log_in(context.connection)
-        return await with_certificates(await status_of_cluster(context, with_hosts=True), context)
+        return await status_of_cluster(context, with_hosts=True)
+
+
+async def judge_status(
+    chosen: SelectedCluster | ExternalCluster,
+    external: ExternalCluster,
+    meanwhile: Callable[[Status], None],
+) -> Status:
+    from etcdpilot.workflows import judging, opening
+
+    if isinstance(chosen, ExternalCluster):
+        return await judging.judged_external_cluster(chosen.config(), chosen.name, meanwhile)
+    async with opening.open_cluster(chosen.wanted, chosen.state) as context:
+        external.log_in(context.connection)
+        return await judging.judged_cluster(context, meanwhile)
 
 
 async def look_at_health(

@@ -4,19 +4,18 @@ from __future__ import annotations
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, mark, marked, wrapped
-from etcdpilot.diagnosing import returned
-from etcdpilot.diagnosing.cluster_state import CLUSTER, lost_data_finding
+from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.learners import without_learners
-from etcdpilot.model.reports.certificate_rows import is_blocking, is_of_certificate
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.certificate_rows import is_of_expiry
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.reports.status import Backups, MemberRow, Status
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
-from etcdpilot.model.state.membership import MemberState, Quorum
-from etcdpilot.model.state.standing import Standing
+from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.units import briefly, size
+
+MOST_FINDINGS = 4  # besides the first
+MORE = "\n  To see all findings, use `doctor` in place of `status`."
 
 
 def quorum_text(quorum: Quorum) -> str:
@@ -37,13 +36,17 @@ def quorum_text(quorum: Quorum) -> str:
 
 
 def status_text(status: Status) -> str:
+    return "\n".join(filter(None, (members_text(status), reminders_text(status))))
+
+
+def members_text(status: Status) -> str:
     if status.is_missing:
         return marked(
             False, Remedy(f"{clean(status.name)} does not exist. To build it:", Command("apply"))
         )
     rows = [member_cells(row) for row in status.members]
     head = ("member", "state", "version", "db size", "cert ends", "client URL")
-    lines = [summary(status), "", columns(head, rows)]
+    lines = [summary(status, is_bad=status.is_bad), "", columns(head, rows)]
     lines += [
         marked(False, f"{clean(row.name)}: {clean(error)}")
         for row in status.members
@@ -53,84 +56,47 @@ def status_text(status: Status) -> str:
         wrapped("  ", f"{clean(row.name)}: {clean(row.note)}") for row in status.members if row.note
     ]
     lines += [wrapped("  ", clean(f"{each.sentence} {each.limits}")) for each in status.entrances]
-    if any("NOSPACE" in alarm for alarm in status.alarms):
-        lines.append(shown("  Writes are refused. To recover:  " + Command("recover nospace")))
+    return "\n".join(lines)
+
+
+def reminders_text(status: Status) -> str:
+    """They follow the findings, so that the first command is that of the first remedy."""
+    lines: list[str] = []
+    if status.is_missing:
+        return ""
     if status.backups and (status.backups.newest or status.backups.wanted_every):
         lines.append(backups_text(status.backups))
     if status.has_unseen_consumers:
-        check = "  To check the certificates of consumers too:  " + Command("pki status")
+        check = "  Not every consumer answered. To check their certificates:  " + Command(
+            "pki status"
+        )
         lines.append(shown(check))
     if status.backups:
         lines += [wrapped("! ", each.warning) for each in status.backups.missing_schedules]
     return "\n".join(lines)
 
 
-def worst_text(status: Status) -> str:
-    """The last lines of `status`; empty if nothing deserves attention."""
-    found = status.worst
-    if found is None:
+def findings_text(status: Status) -> str:
+    """The last lines of `status`: the first finding of `doctor` with its remedy, then those that
+    are urgent too, or that a date makes urgent. Empty if nothing deserves attention."""
+    if status.undiagnosed:
+        return wrapped("! ", f"The cause was not looked for: {clean(status.undiagnosed)}") + MORE
+    if status.worst is None:
         return ""
-    if found.rule == returned.RULE or (found.where == CLUSTER and not status.quorum.voters):
-        return f"{wrapped('! ', f'{clean(found.what)} {found.why}')}\n  {shown(found.remedy)}"
-    if is_of_certificate(found):
-        what = wrapped("! ", f"{clean(found.where)}: {clean(found.what)}")
-        return f"{what}\n{shown(Remedy(found.remedy).indented('  '))}"
-    more = "  To see all findings, and what to do, use `doctor` in place of `status`."
-    if any(row.name == found.where and row.errors for row in status.members):
-        return more  # `status_text` has said what is wrong with this member
-    return wrapped("! ", f"Worst finding: {clean(found.where)}: {clean(found.what)}") + f"\n{more}"
-
-
-def suggested_commands(status: Status, wanted: ClusterSpec) -> list[Remedy]:
-    """What to type if members of the cluster file are down or absent. Empty if none is."""
-    if status.returned or (status.worst and is_blocking(status.worst)):
-        return []  # `worst_text` says it
-    for refused in status.observed.refusing.values() if status.observed else ():
-        return [Remedy(refused.remedy).indented("  ")]
-    findings = (lost_data_finding(name, what, status.quorum) for name, what in status.lost)
-    lost = [Remedy(f"{clean(x.where)}: {x.what}", x.remedy).indented("  ") for x in findings]
-    standings = status.inquiry.standings if status.inquiry else {}
-    down = [
-        row.name
-        for row in status.members
-        if row.is_voter
-        and row.name in wanted.names - dict(status.lost).keys()
-        and standings.get(row.name, Standing.WORKING).is_gone
-    ]
-    if not down:
-        return lost or joining_commands(status)
-    return [*starting_commands(status, wanted, down), *lost]
-
-
-def starting_commands(status: Status, wanted: ClusterSpec, down: list[str]) -> list[Remedy]:
-    """What loses nothing comes first."""
-    if wanted.abilities.is_created_by_up:
-        return ["  To start what is down:  " + Command("up")]
-    one = len(down) == 1
-    machines = f"{'machine' if one else 'machines'} of {clean(listed(tuple(down)))}"
+    first, *others = status.findings
+    urgent = [each for each in others if each.severity.is_bad or is_of_expiry(each)]
     lines = [
-        f"  If the {machines} {'runs' if one else 'run'}, start etcd there:  " + Command("apply")
+        headline(first),
+        wrapped("  ", clean(first.why)) if first.why else "",
+        wrapped("  To do: ", Remedy(first.remedy)) if first.remedy else "",
+        *map(headline, urgent[:MOST_FINDINGS]),
     ]
-    if not status.quorum.holds:
-        return [*lines, "  If most machines are gone for good:  " + Command("recover quorum")]
-    oldest = without_learners(row.version for row in status.members)
-    first = UpgradeFirst.of(wanted, oldest) if oldest else None
-    replacing = (
-        Remedy(
-            f"If the machine of {name} is gone for good:",
-            Command("member replace {} --host HOST", name),
-        )
-        for name in down
-    )
-    return [*lines, *(Remedy(workable(each, first)).indented("  ") for each in replacing)]
+    return "\n".join(filter(None, lines)) + (MORE if others else "")
 
 
-def joining_commands(status: Status) -> list[Remedy]:
-    """For members that the cluster does not have, as after a recovery without them."""
-    absent = tuple(row.name for row in status.members if row.state == MemberState.ABSENT.value)
-    if not absent or not status.quorum.holds:
-        return []
-    return [f"  To let {clean(listed(absent))} join the cluster:  " + Command("apply")]
+def headline(finding: Finding) -> str:
+    where = "" if finding.where == CLUSTER else f"{clean(finding.where)}: "
+    return wrapped("! ", f"{where}{clean(finding.what)} [{finding.rule}]")
 
 
 def backups_text(backups: Backups) -> str:
@@ -146,8 +112,10 @@ def backups_text(backups: Backups) -> str:
     return f"{sign} newest verified backup: {briefly(backups.age)} old, revision {newest.revision}"
 
 
-def summary(status: Status) -> str:
+def summary(status: Status, *, is_bad: bool = False) -> str:
     health = "is healthy" if status.healthy else "is not healthy"
+    if status.healthy and is_bad:
+        health = "works, but is not healthy"
     facts = [
         f"etcd {clean(status.version or '?')}",
         f"revision {'?' if status.revision is None else status.revision}",
@@ -161,7 +129,7 @@ def summary(status: Status) -> str:
             "something listens at its addresses, but gives no member list",
         )
     return (
-        f"{mark(status.healthy)} {clean(status.name)} {health}: {alarms}{quorum}\n  "
+        f"{mark(status.healthy and not is_bad)} {clean(status.name)} {health}: {alarms}{quorum}\n  "
         + "    ".join(facts)
     )
 

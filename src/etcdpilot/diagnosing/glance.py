@@ -1,60 +1,46 @@
-"""The worst thing that the answers of `status` tell, without another question."""
+"""What the rules of `doctor` find in the answers of `status`, without another question."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from datetime import datetime
+from typing import Any
 
 from etcdpilot.diagnosing import data, identity, membership, returned
-from etcdpilot.diagnosing.cluster_state import lost_data_finding, with_workable_advice
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.diagnosing.cluster_state import with_workable_advice
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.status import MemberRow, Status
-from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.standing import Port, Signs
 
+# In the order of `rules.RULES`.
 RULES = (
     returned.returned_members,
-    data.no_space,
-    data.corrupt,
     identity.several_clusters,
+    data.corrupt,
+    data.no_space,
+    data.nearly_full,
+    data.fragmented,
     membership.down,
     membership.never_started,
-    data.nearly_full,
+    membership.not_reached_from_here,
     membership.few_voters,
-    data.fragmented,
 )
 
 
-def worst_at_a_glance(
-    status: Status, now: datetime, *, managed: bool, installed: tuple[InstalledMember, ...] = ()
-) -> Finding | None:
-    """None if nothing deserves attention. Without a quorum, `status` says so itself."""
+def at_a_glance(status: Status, now: datetime, **known: Any) -> Status:
+    """With its findings, the worst first. `known`: further fields of the evidence. Without a
+    quorum, these rules would give the wrong advice."""
     if status.observed is None:
-        return None
-    evidence = replace(
-        evidence_of(status, status.observed, now, managed=managed), installed=installed
-    )
+        return status
+    evidence = replace(evidence_of(status, status.observed, now), **known)
     rules = RULES if status.quorum.holds else returned.RULES
-    found = [with_lost_data(each, status) for rule in rules for each in rule(evidence)]
-    found = with_workable_advice(found, evidence)
-    problems = [finding for finding in found if finding.severity is not Severity.INFO]
-    return min(problems, key=lambda finding: finding.severity.rank, default=None)
+    found = with_workable_advice((each for rule in rules for each in rule(evidence)), evidence)
+    return status.judged_by(sorted(found, key=lambda finding: finding.severity.rank))
 
 
-def with_lost_data(finding: Finding, status: Status) -> Finding:
-    """As `doctor` says it, for a member that is down and must not be started."""
-    what = dict(status.lost).get(finding.where)
-    if what is None or finding.rule != "CLU-004":
-        return finding
-    return lost_data_finding(finding.where, what, status.quorum)
-
-
-def evidence_of(
-    status: Status, observed: EtcdObservation, now: datetime, *, managed: bool
-) -> ClusterEvidence:
+def evidence_of(status: Status, observed: EtcdObservation, now: datetime) -> ClusterEvidence:
     signs = status.inquiry.signs if status.inquiry else {}
     return ClusterEvidence(
         name=status.name,
@@ -62,7 +48,6 @@ def evidence_of(
         members=tuple(member_of(row, observed, signs.get(row.name)) for row in status.members),
         entries=observed.members,
         alarms=Known(observed.alarms),
-        managed=managed,
         returned=status.returned,
         entrances=status.entrances,
     )

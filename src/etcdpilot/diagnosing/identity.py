@@ -19,7 +19,7 @@ from etcdpilot.diagnosing.membership import obstacle, reason, why_down
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Quorum
@@ -188,6 +188,7 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
         for each in evidence.members
         if each.name in stopped and voters[each.name] is Standing.DOWN
         if not obstacle(each.name, evidence) and not why_stopped(each.name, evidence)
+        if not any(x.name == each.name and isinstance(x.observed, Unknown) for x in evidence.hosts)
     ]
     is_enough = len(running) + len(startable) >= quorum.needed
     machines = "" if is_enough else "Start the machines that are off. "

@@ -103,12 +103,10 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
     host = evidence.host(member.name)
     if host is not None and host.cause:
         return f": {host.cause}", host.todo
+    replace = Command("member replace {} --host HOST", member.name)
+    boot = "Start the machine. If it is gone for good: " + replace
     if host is not None and isinstance(host.observed, Unknown):
-        replace = Command("member replace {} --host HOST", member.name)
-        return (
-            f", and its host cannot be looked at: {host.observed.why.removesuffix('.')}",
-            "Start the machine. If it is gone for good: " + replace,
-        )
+        return f", and its host cannot be looked at: {host.observed.why.removesuffix('.')}", boot
     start: Advice = "Start it, or see why it does not start: " + Command("apply")
     if has_process(member, evidence) is False:
         return ": etcd does not run on its host", start
@@ -117,6 +115,8 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
     elif member.accepts:
         start = "Look at its host: is the disk or the processor busy? Then restart the service."
     signs = signs_of(member, evidence)
+    if evidence.managed and host is None and signs.client_port is Port.NO_CONNECTION:
+        start = boot
     if evidence.entrances and signs.is_connected is False:  # its client URL may not be for us
         closed = (
             ", and its peer port refuses connections" if signs.peer_port is Port.REFUSES else ""
@@ -138,6 +138,13 @@ def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
         start = "Look at its host: is the disk or the processor busy? Then restart etcd there."
     if not quorum_of(evidence).holds:
         return start
+    others = (x for x in members_of(evidence) if x.is_voter and x.name != member.name)
+    if any(standing(each, evidence).has_failed for each in others):
+        return Remedy(
+            f"{start} If its machine is gone for good, remove it: "
+            + Command("member remove {}", member.name),
+            "etcd accepts a new member only when all other failed ones run again, or are removed.",
+        )
     if any(standing(each, evidence).is_out_of_reach for each in members_of(evidence)):
         command = Command("member remove {}", member.name)
     else:
@@ -286,6 +293,29 @@ def never_started(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
+def not_joined(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """As after a recovery without them. `status` counts them as missing too."""
+    desired = evidence.desired
+    if desired is None or desired.is_changing or desired.restoring or not quorum_of(evidence).holds:
+        return
+    voters = {each.name for each in evidence.members if each.is_voter}
+    names = tuple(name for name, _ in desired.zones if name not in voters)
+    if not names or not isinstance(evidence.entries, Known):
+        return
+    off = tuple(
+        x.name for x in evidence.hosts if x.name in names and isinstance(x.observed, Unknown)
+    )
+    first = f"Start the machine of {listed(off)}, or name another host in the cluster file. "
+    yield Finding(
+        "TOOL-002",
+        Severity.ERROR,
+        CLUSTER,
+        f"The cluster file has members that are no voters of the cluster: {listed(names)}.",
+        "The cluster may survive fewer failures than its file lets you expect.",
+        f"{first if off else ''}To let them join: " + Command("apply"),
+    )
+
+
 def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Only one learner may join at a time, so one that stays blocks all others."""
     foremost = max((each.raft_index for each in statuses_of(evidence).values()), default=0)
@@ -422,6 +452,7 @@ RULES = (
     without_majority,
     never_started,
     stuck_learner,
+    not_joined,
     removed_member_runs,
     advertised_localhost,
     not_reached_from_here,

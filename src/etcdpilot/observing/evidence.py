@@ -87,10 +87,16 @@ async def look_at_members(
     await connection.listening()  # tells how far they are
     within = time_to_answer(connection, ANSWER_SECONDS)
     found = await look_within(connection, roster, within, effort=effort)
-    if isinstance(found.entries, Unknown) and any(map(hangs, found.members)):
+    unexplained = (each for each in found.members if not says_no_leader(each))
+    if isinstance(found.entries, Unknown) and any(map(hangs, unexplained)):
         # The ports accept connections, but no member answers. This machine may be overloaded.
         return await look_within(connection, roster, LONGEST_SECONDS, effort=effort)
     return found
+
+
+def says_no_leader(member: MemberEvidence) -> bool:
+    """Then nobody can log in there, however long they wait."""
+    return isinstance(member.metrics, Known) and member.metrics.value.has_leader is False
 
 
 def hangs(member: MemberEvidence) -> bool:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.peers import PeerListener, Signer
+from etcdpilot.model.reports.peers import PeerListener, SigningCa
 from etcdpilot.observing.ports import ask_peer, knock, unverifying_context
 from etcdpilot.observing.served_certificates import chain_at
 
@@ -39,7 +39,7 @@ async def peer_listener(url: str, own: TlsCredentials | None) -> PeerListener | 
     return PeerListener(url, port, is_plain)
 
 
-def signer_of(chain: Sequence[bytes]) -> Signer | None:
+def signer_of(chain: Sequence[bytes]) -> SigningCa | None:
     from etcdpilot.pki.reading import read_certificates
 
     try:
@@ -47,4 +47,4 @@ def signer_of(chain: Sequence[bytes]) -> Signer | None:
     except SpecError:
         return None
     signed = [each for each in found if not each.is_self_issued]
-    return Signer(signed[-1].issuer, signed[-1].authority_key_id) if signed else None
+    return SigningCa(signed[-1].issuer, signed[-1].authority_key_id) if signed else None

@@ -5,11 +5,9 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import ssl
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import Path
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials, connect_once
 from etcdpilot.etcd.endpoints import Endpoint
@@ -24,7 +22,6 @@ from etcdpilot.model.state.standing import Port
 from etcdpilot.observing.metrics import HEX_ID
 
 NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")  # OpenSSL's names
-LISTEN = "0A"  # the state of a socket in /proc/net/tcp
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,22 +115,3 @@ def read_version(answer: HttpResponse) -> str | None:
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
     return text if RELEASE.fullmatch(text) else None
-
-
-def ports_beside(port: int, proc: Path = Path("/proc")) -> list[int]:
-    """The other ports of the process that listens at this one on this machine. Empty unless it is
-    called etcd, and this user may look into it."""
-    listening = {}
-    for table in ("net/tcp", "net/tcp6"):
-        with suppress(OSError):
-            for fields in map(str.split, (proc / table).read_text().splitlines()[1:]):
-                if fields[3] == LISTEN:
-                    listening[f"socket:[{fields[9]}]"] = int(fields[1].rpartition(":")[2], 16)
-    for process in proc.glob("[0-9]*"):
-        with suppress(OSError):
-            if (process / "comm").read_text().startswith("etcd"):
-                files = (Path(os.path.realpath(each)).name for each in (process / "fd").iterdir())
-                own = {listening.get(each, 0) for each in files} - {0}
-                if port in own:
-                    return sorted(own - {port})
-    return []

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.glance import worst_at_a_glance
+from etcdpilot.diagnosing.glance import at_a_glance
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
@@ -26,9 +26,9 @@ from etcdpilot.state.schedules import missing_schedules, only_members_back_up
 from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts
 
 if TYPE_CHECKING:
-    from etcdpilot.model.findings import Finding
     from etcdpilot.model.reports.health import Health
     from etcdpilot.model.spec.cluster import Roster
+    from etcdpilot.model.spec.managers import Manager
     from etcdpilot.model.state.observation import HostObservation
     from etcdpilot.model.state.rotation import Rotation
     from etcdpilot.workflows.opening import ClusterContext
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False) -> Status:
     """The state of all members, in about a second even if some are down. `with_hosts`: also look at
-    the hosts of stopped members, because one that has lost its data must not be started."""
+    the hosts of stopped members, which know whether they run."""
     recorded = remember_identity(context.identity)
     found, elsewhere = await asyncio.gather(
         look_at_status(context.wanted.roster, context.connection, recorded),
@@ -45,21 +45,8 @@ async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False
     found = replace(found, returned=(*found.returned, *elsewhere))
     if with_hosts and (stopped := to_look_up(found, context)):
         found = await with_hosts_of(stopped, found, context)
-    worst = worst_at_a_glance(found, context.clock.now(), managed=True)
-    if with_hosts and not recorded.formed and not found.quorum.voters and not found.is_missing:
-        worst = await of_another_state_directory(context) or worst
-    return replace(found, backups=known_backups(context), worst=worst)
-
-
-async def of_another_state_directory(context: ClusterContext) -> Finding | None:
-    """Something listens at the addresses of a cluster that is not recorded here. The hosts tell
-    whose it is."""
-    from etcdpilot.diagnosing.cluster_state import refusal_finding
-    from etcdpilot.planning.checks.ownership import ownership_refusals
-    from etcdpilot.workflows.looking import look
-
-    inputs = await look(context, remember_identity(context.identity))
-    return next(map(refusal_finding, ownership_refusals(inputs)), None)
+    found = replace(found, backups=known_backups(context))
+    return at_a_glance(found, context.clock.now(), managed=True)
 
 
 def to_look_up(status: Status, context: ClusterContext) -> list[str]:
@@ -76,12 +63,8 @@ def to_look_up(status: Status, context: ClusterContext) -> list[str]:
 
 
 async def with_hosts_of(names: list[str], status: Status, context: ClusterContext) -> Status:
-    from etcdpilot.model.plans.plans import PlanningInput
-    from etcdpilot.model.state.observation import Observation
     from etcdpilot.observing.cluster import look
     from etcdpilot.observing.members import membership
-    from etcdpilot.observing.recorded_state import remember
-    from etcdpilot.planning.checks.data import lost_data
 
     async def host_of(name: str) -> Known[HostObservation] | Unknown:
         try:
@@ -92,19 +75,16 @@ async def with_hosts_of(names: list[str], status: Status, context: ClusterContex
 
     assert status.observed is not None and status.inquiry is not None
     hosts = tuple(zip(names, await asyncio.gather(*map(host_of, names)), strict=True))
-    recorded, roster = remember(context.state, context.identity), context.wanted.roster
+    recorded, roster = remember_identity(context.identity), context.wanted.roster
     signs = dict(status.inquiry.signs)
     for name, host in hosts:
         if isinstance(host, Known):
             signs[name] = replace(signs[name], has_process=host.value.runs)
     now = membership(roster, status.observed, recorded, replace(status.inquiry, signs=signs))
-    observed = Observation(hosts, status.observed, now)
-    lost = lost_data(PlanningInput(context.wanted, observed, recorded, context.clock.now(), {}))
     return replace(
         status,
         members=tuple(replace(row, state=now.word_for(row.name)) for row in status.members),
         inquiry=replace(status.inquiry, signs=signs),
-        lost=tuple(lost.items()),
     )
 
 
@@ -174,8 +154,26 @@ async def status_of_external_cluster(config: ClientConfig, name: str = "") -> St
 
     async with open_members(config) as (found, connection):
         status = await look_at_status(found.roster, connection, NOTHING_RECORDED)
-    worst = worst_at_a_glance(status, datetime.now(UTC), managed=False, installed=config.installed)
-    return replace(status, name=name or status.name, worst=worst)
+        shown = None if status.healthy else await manager_shown_at(status, connection)
+    status = replace(status, name=name or status.name)
+    return at_a_glance(status, datetime.now(UTC), installed=config.installed, shown_manager=shown)
+
+
+async def manager_shown_at(status: Status, connection: ClusterConnection) -> Manager | None:
+    """By the command line of a member that answers. The advice depends on it."""
+    from etcdpilot.model.spec.managers import manager_shown_by
+    from etcdpilot.observing.members import ANSWER_SECONDS
+    from etcdpilot.observing.metrics import read_arguments
+    from etcdpilot.observing.pages import context_of, page, read_page
+    from etcdpilot.rendering.running import command_line_options
+
+    answers = status.observed.statuses if status.observed else ()
+    for name in [name for name, each in answers if isinstance(each, Known)][:1]:
+        way, context = connection.endpoints[name], context_of(connection)
+        words = read_page(await page(way, "/debug/vars", context, ANSWER_SECONDS), read_arguments)
+        if isinstance(words, Known):
+            return manager_shown_by(command_line_options(words.value))
+    return None
 
 
 async def health_of_external_cluster(config: ClientConfig) -> Health:

@@ -1,8 +1,9 @@
-"""Adds findings about certificates to `status`. It compares the dates that it has anyway, and those
-in files of this machine. Only if they give cause, it checks everything that `pki status` checks."""
+"""Whether certificates give `status` cause for a diagnosis. It compares the dates that it has
+anyway, and those in files of this machine."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -10,63 +11,65 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs import pem
-from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates_here import certificates_here, given, of_consumers_here
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.model.reports.status import Status
+    from etcdpilot.model.spec.consumers import ConsumerSpec
     from etcdpilot.model.state.used_certificates import UsedCertificate
     from etcdpilot.workflows.opening import ClusterContext
 
 SOON, SOON_FOR_AUTHORITY = timedelta(days=30), timedelta(days=90)
-HOST_SECONDS = 3.0
-# They explain why a member cannot be used, or soon will.
-RULES = ("TLS-001", "TLS-002", "TLS-014")
+CONSUMER_SECONDS = 3.0
+RECENTLY = timedelta(days=1)
 
 
-async def with_certificates(status: Status, context: ClusterContext) -> Status:
+async def of_cluster(status: Status, context: ClusterContext) -> tuple[Status, bool]:
+    """The status with what could not be seen, and whether a certificate is due."""
     wanted, now = context.wanted, context.clock.now()
     if not wanted.encrypted or not context.identity.formed:
-        return status
+        return status, False
     files = (*given(context.connection.credentials), *of_consumers_here())
     is_own = wanted.issues_certificates and wanted.adopted is None
     soon = min(SOON, wanted.tls.leaf_lifetime / 3) if is_own else SOON
-    if not (any_runs_out(files, now) or members_give_cause(status, now + soon)):
-        return replace(status, has_unseen_consumers=bool(wanted.consumers))
-    from etcdpilot.observing.member_hosts import look_at_hosts
-    from etcdpilot.rendering.certificate_files import certificate_files
-    from etcdpilot.workflows.certificates import report
-
-    asked = {member.name: certificate_files(wanted, member) for member in wanted.members}
-    hosts = look_at_hosts(wanted, asked, context.hosts, HOST_SECONDS)
-    return with_worst(status, (await report(context, hosts)).findings)
+    if any_runs_out(files, now) or members_give_cause(status, now + soon):
+        return status, True
+    if not wanted.consumers or were_checked_recently(context, now):
+        return status, False
+    found = await asyncio.gather(*map(of_consumer, wanted.consumers))
+    seen = [each for each in found if not isinstance(each, Unknown)]
+    return replace(status, has_unseen_consumers=len(seen) < len(found)), any_runs_out(seen, now)
 
 
-async def with_external_certificates(status: Status, config: ClientConfig) -> Status:
-    endpoints, now = [Endpoint.parse(url) for url in config.urls.values()], datetime.now(UTC)
-    if not any(each.secure for each in endpoints):
-        return status
-    machines = certificates_here(config.installed, config.credentials)
+def were_checked_recently(context: ClusterContext, now: datetime) -> bool:
+    """By `upkeep run`, whose task fails if one is about to expire. That saves the logins."""
+    from etcdpilot.model.reports.maintenance import Outcome, Task
+    from etcdpilot.state.upkeep import TASKS
+
+    last = context.state.read(TASKS).of(Task.CERTIFICATES)
+    return last is not None and last.result.outcome is Outcome.DONE and now - last.ended < RECENTLY
+
+
+async def of_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknown:
+    from etcdpilot.observing.consumer_certificates import of_listed_consumer
+
+    try:
+        async with asyncio.timeout(CONSUMER_SECONDS):
+            return await of_listed_consumer(consumer)
+    except TimeoutError:
+        return Unknown("it did not answer in time")
+
+
+def are_due(status: Status, config: ClientConfig) -> bool:
+    """In an external cluster."""
+    if not any(Endpoint.parse(url).secure for url in config.urls.values()):
+        return False
+    now, machines = datetime.now(UTC), certificates_here(config.installed, config.credentials)
     files = [file for here in machines for file in (*here.files, *here.of_consumers)]
-    if not (any_runs_out(files, now) or members_give_cause(status, now + SOON)):
-        return status
-    from etcdpilot.observing.external_certificates import look_at_external_certificates
-    from etcdpilot.observing.served_certificates import port_at
-
-    ports = [
-        port
-        for row in status.members
-        for purpose, urls in ((Purpose.SERVER, row.client_urls), (Purpose.PEER, row.peer_urls))
-        for port in port_at(row.name, purpose, urls)
-    ]
-    report = await look_at_external_certificates(
-        status.name, ports, config.credentials, now, config.installed
-    )
-    return with_worst(status, report.findings)
+    return any_runs_out(files, now) or members_give_cause(status, now + SOON)
 
 
 def any_runs_out(files: Iterable[UsedCertificate], now: datetime) -> bool:
@@ -79,27 +82,10 @@ def any_runs_out(files: Iterable[UsedCertificate], now: datetime) -> bool:
 
 
 def members_give_cause(status: Status, limit: datetime) -> bool:
-    """A certificate ends before `limit`, or a port is open and its certificate was not accepted.
-    Members that do not accept each other have no quorum, and their client ports stay silent."""
-    answers = dict(status.observed.statuses) if status.observed else {}
-    silent = [each.kind for each in answers.values() if isinstance(each, Unknown)]
-    if NoAnswer.TLS_FAILED in silent:
-        return True
-    if not status.quorum.holds and silent.count(NoAnswer.SILENT) < len(answers):
+    """A certificate ends before `limit`, or a port is open and its certificate was not accepted."""
+    answers = status.observed.statuses if status.observed else ()
+    if any(isinstance(x, Unknown) and x.kind is NoAnswer.TLS_FAILED for _, x in answers):
         return True
     return any(
-        row.certificate_expires < limit
-        if row.certificate_expires
-        else isinstance(answers.get(row.name), Known) and bool(row.errors)
-        for row in status.members
+        row.certificate_expires and row.certificate_expires < limit for row in status.members
     )
-
-
-def with_worst(status: Status, findings: Iterable[Finding]) -> Status:
-    """In the order of `doctor`."""
-    from etcdpilot.diagnosing.certificates import among
-
-    ours = [each for each in findings if each.rule in RULES and each.severity is not Severity.INFO]
-    others = [status.worst] if status.worst else []
-    worst = min(among(ours, others), key=lambda each: each.severity.rank, default=None)
-    return status if status.returned else replace(status, worst=worst)

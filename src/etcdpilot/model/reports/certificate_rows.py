@@ -23,10 +23,6 @@ def is_of_expiry(finding: Finding) -> bool:
     return finding.rule in (LIFETIME, AUTHORITY_LIFETIME)
 
 
-def is_of_certificate(finding: Finding) -> bool:
-    return finding.rule.startswith("TLS-")
-
-
 def is_blocking(finding: Finding) -> bool:
     """Whether the dates of a certificate keep members or etcdpilot from connecting."""
     return is_of_expiry(finding) and finding.stops

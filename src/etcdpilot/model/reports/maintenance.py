@@ -84,9 +84,9 @@ class UpkeepRecord:
 
     @property
     def troubles(self) -> tuple[Trouble, ...]:
-        """In the order of the tasks. What kept a task from its work, and `doctor` found as well, is
-        there once."""
-        order = list(Task)
+        """The findings of `doctor` first, because they are often why other tasks have failed. What
+        kept a task from its work, and `doctor` found as well, is there once."""
+        order = [Task.DOCTOR, *Task]
         tasks = sorted(self.tasks, key=lambda each: order.index(each.result.task))
         every = (trouble for each in tasks for trouble in each.result.troubles)
         found = {(each.key, each.what): each for each in every}.values()

@@ -14,13 +14,13 @@ RESERVED_FILES = 150  # etcd keeps them for itself (reservedInternalFDNum in ser
 
 
 @dataclass(frozen=True, slots=True)
-class Signer:
+class SigningCa:
     """The CA at the top of a chain. Two CAs can have one name, but not one key identifier."""
 
     name: DistinguishedName
     key_id: str | None
 
-    def is_like(self, other: Signer) -> bool:
+    def is_like(self, other: SigningCa) -> bool:
         has_both = self.key_id is not None and other.key_id is not None
         return self.key_id == other.key_id if has_both else self.name == other.name
 
@@ -33,7 +33,7 @@ class PeerListener:
     url: str
     port: Port
     has_other_scheme: bool = False
-    signer: Signer | None = None
+    signer: SigningCa | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.spec.backups import LastBackup
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.unreachable import NoAnswer
 
 if TYPE_CHECKING:
-    from etcdpilot.model.findings import Finding
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.returned import ReturnedMember
@@ -105,11 +107,24 @@ class Status:
     alarms: tuple[str, ...]
     backups: Backups | None = None  # None: of a cluster that was not built here
     observed: EtcdObservation | None = None  # the answers that this was made from
-    worst: Finding | None = None  # the worst thing that these answers tell
+    findings: tuple[Finding, ...] = ()  # as `doctor` has them, without its notes
+    undiagnosed: str = ""  # why there are none from a diagnosis, although it was begun
     returned: tuple[ReturnedMember, ...] = ()  # they answer with a former ID of this cluster
     inquiry: Inquiry | None = None  # what was seen of members that gave no status
-    lost: tuple[tuple[str, str], ...] = ()  # members that must not start, and how their data is
-    has_unseen_consumers: bool = False  # their certificates are on hosts that were not asked
+    has_unseen_consumers: bool = False  # their certificates are on hosts that did not answer
+
+    def judged_by(self, findings: Iterable[Finding]) -> Status:
+        problems = tuple(each for each in findings if each.severity is not Severity.INFO)
+        return replace(self, findings=problems)
+
+    @property
+    def worst(self) -> Finding | None:
+        return next(iter(self.findings), None)
+
+    @property
+    def is_bad(self) -> bool:
+        """The verdict of `status`. A change needs only that the members are `healthy`."""
+        return not self.healthy or any(each.severity.is_bad for each in self.findings)
 
     @property
     def entrances(self) -> tuple[Entrance, ...]:

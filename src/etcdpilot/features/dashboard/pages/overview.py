@@ -32,6 +32,7 @@ from etcdpilot.model.units import briefly, plural, size
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.reports.certificate_rows import CertificateRow
+    from etcdpilot.model.reports.status import Status
 
 SOON_DAYS = 30
 
@@ -58,16 +59,23 @@ def badness(cluster: WatchedCluster) -> int:
     return 3 if kind == "bad" and not works else ["good", "work", "warn", "bad"].index(kind) - 1
 
 
+def judged(cluster: WatchedCluster) -> Status | None:
+    """As the command `status` has it."""
+    if cluster.status is None or cluster.diagnosis is None:
+        return cluster.status
+    return cluster.status.judged_by(cluster.diagnosis.findings)
+
+
 def verdict(cluster: WatchedCluster) -> tuple[str, str]:
     """The kind of label, and one sentence."""
-    status = cluster.status
+    status = judged(cluster)
     if cluster.problem is not None:
         return "bad", cluster.problem.what
     if status is None:
         return "work", f"Looking at {cluster.name or 'the cluster'}…"
     if not status.quorum.voters:
         why = "does not exist yet" if status.is_missing else "gives no member list"
-        return "warn", f"{status.name} {why}."
+        return "warn" if status.is_missing else "bad", f"{status.name} {why}."
     if not status.quorum.holds:
         return "bad", f"{status.name} cannot accept writes: {quorum_text(status.quorum)}."
     for words, rows in (
@@ -85,7 +93,7 @@ def verdict(cluster: WatchedCluster) -> tuple[str, str]:
         if rows:
             return "bad", f"{status.name} works, but {listed(tuple(rows))} {words[len(rows) > 1]}."
     found = cluster.diagnosis.findings if cluster.diagnosis else ()
-    worst = found[0] if found else None  # they are sorted
+    worst = status.worst
     if worst is not None and worst.severity.is_bad:
         return "bad", f"{status.name} works, but {worst.where} needs attention: {worst.what}"
     if status.alarms:
@@ -102,7 +110,7 @@ def verdict(cluster: WatchedCluster) -> tuple[str, str]:
 
 
 def overview_page(cluster: WatchedCluster, *, changes: bool) -> Page:
-    status = cluster.status
+    status = judged(cluster)
     kind, sentence = verdict(cluster)
     head = [tag("p", label(kind, sentence), class_=f"verdict {kind}", role="status")]
     if cluster.problem is not None:

@@ -1,0 +1,91 @@
+"""Gives `status` the verdict and the first remedy of `doctor`.
+
+`status` has no advice of its own. If its answers give cause, it runs the diagnosis. It does not if
+they are harmless, or if the only fault is a minority that lets every question time out: then some
+rules of `doctor` judge the answers that are there, so that nobody waits for those members twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.state.standing import Port, Standing
+from etcdpilot.workflows import status_certificates
+from etcdpilot.workflows.status import (
+    status_of_cluster,
+    status_of_external_cluster,
+    unfinished_work,
+)
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.status import MemberRow, Status
+    from etcdpilot.workflows.opening import ClusterContext
+
+# Gets a status that is not healthy, before the diagnosis begins.
+Meanwhile = Callable[["Status"], None]
+
+
+async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Status:
+    status = await status_of_cluster(context, with_hosts=True)
+    work = unfinished_work(context.state.root)
+    if not (work.destruction or work.restore or gives_cause(status)):
+        status, is_due = await status_certificates.of_cluster(status, context)
+        if not is_due:
+            return status
+    from etcdpilot.model.etcd.comparison import Effort
+    from etcdpilot.workflows.diagnose import diagnose_cluster
+
+    return await diagnosed(status, lambda: diagnose_cluster(context, effort=Effort.NONE), meanwhile)
+
+
+async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Meanwhile) -> Status:
+    status = await status_of_external_cluster(config, name)
+    has_logs = bool(config.installed) and not status.healthy
+    if not (has_logs or gives_cause(status) or status_certificates.are_due(status, config)):
+        return status
+    from etcdpilot.model.etcd.comparison import Effort
+    from etcdpilot.workflows.diagnose import diagnose_external_cluster
+
+    return await diagnosed(
+        status, lambda: diagnose_external_cluster(config, name, effort=Effort.NONE), meanwhile
+    )
+
+
+def gives_cause(status: Status) -> bool:
+    if status.is_missing:
+        return False
+    if status.backups is not None and status.backups.overdue and status.backups.newest:
+        return True
+    if status.healthy:
+        return status.is_bad
+    if status.alarms or status.returned or not status.quorum.holds:
+        return True
+    failed = [row for row in status.members if not row.is_fine]
+    return not failed or not all(times_out(row, status) for row in failed)
+
+
+def times_out(row: MemberRow, status: Status) -> bool:
+    """Whether it is a voter that hangs, or whose machine gives no answer."""
+    if status.inquiry is None or row.name not in status.inquiry.signs or not row.is_voter:
+        return False
+    signs = status.inquiry.signs[row.name]
+    if status.inquiry.standings[row.name] is Standing.SILENT and signs.peer_port is Port.RESPONDS:
+        return False  # it runs, and has a fault that can be found
+    is_silent = status.inquiry.standings[row.name] in (Standing.SILENT, Standing.HIDDEN)
+    return is_silent and signs.client_port in (Port.HANGS, Port.NO_CONNECTION)
+
+
+async def diagnosed(
+    status: Status, diagnose: Callable[[], Awaitable[Diagnosis]], meanwhile: Meanwhile
+) -> Status:
+    if not status.healthy:
+        meanwhile(status)
+    try:
+        return status.judged_by((await diagnose()).findings)
+    except EtcdpilotError as error:  # such as a damaged record that the members do not need
+        return replace(status, undiagnosed=error.what)

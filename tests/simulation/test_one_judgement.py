@@ -1,0 +1,171 @@
+"""`status`, `doctor`, `upkeep run` and the dashboard give the same verdict and the same first
+remedy, whatever is wrong."""
+
+import json
+import re
+from datetime import timedelta
+from html import unescape
+
+import pytest
+
+from etcdpilot.console.endpoints import ExternalCluster, opened
+from etcdpilot.features.dashboard.command import watched
+from etcdpilot.features.dashboard.news import News
+from etcdpilot.features.dashboard.pages.overview import findings_view, verdict
+from etcdpilot.workflows.status import status_of_cluster
+from tests.simulation import advice, company
+from tests.simulation.actions import fault, lose_state
+from tests.simulation.terminal import KILLED, Command
+from tests.simulation.test_expiring_certificates import wait
+from tests.simulation.variants import PATRONI_HOST
+from tests.simulation.world.patroni import PatroniHost
+
+
+def faults(*names):
+    """The first for etcd-0, the second for etcd-1 …"""
+    return lambda user: [fault(user, name, number) for number, name in enumerate(names)]
+
+
+def killed(command, at):
+    def cause(user):
+        assert user.type(command, killed_at=at).code == KILLED
+
+    return cause
+
+
+def recovered(user):
+    faults("lose", "lose")(user)
+    assert user.type("recover quorum --lost etcd-0 --lost etcd-1").code == 0
+
+
+def returned(user):
+    recovered(user)
+    fault(user, "return", 1)
+
+
+def days_later(days):
+    """With a new backup, so that its age is no second fault."""
+
+    def cause(user):
+        wait(user, days)
+        user.type("backup save")
+
+    return cause
+
+
+def expiring_at_patroni(user):
+    pair = company.issue(user.site.authority, "root", lifetime=timedelta(days=40))
+    company.install(user.world.machines[PATRONI_HOST], user.site.authority, pair)
+    days_later(38)(user)
+
+
+EXTERNAL = {"origin": "external", "tls": "given"}
+OF_MEMBERS = {
+    "a member is stopped": faults("stop"),
+    "a host is lost": faults("lose"),
+    "a member has lost its data": faults("wipe"),
+    "two members are stopped": faults("stop", "stop"),
+    "two hosts are lost": faults("lose", "lose"),
+    "the database is full": faults("fill"),
+    "the database is full, and a member is stopped": faults("fill", "stop"),
+}
+WITH_HOSTS = {
+    "a host is lost, and another member has lost its data": faults("lose", "wipe"),
+    "two members have lost their data": faults("wipe", "wipe"),
+    "all members are stopped": faults("stop", "stop", "stop"),
+    "all hosts are lost": faults("lose", "lose", "lose"),
+    "a restore was interrupted": killed("restore latest", "configure"),
+    "a destruction was interrupted": killed("destroy --yes-i-mean prod", "stop"),
+    "two members have not joined since a recovery": recovered,
+    "old members are back after a recovery": returned,
+    "the state directory is lost": lose_state,
+    "backups are overdue": lambda user: wait(user, 3),
+    "the certificates expire soon": days_later(360),
+    "the certificates have expired": lambda user: wait(user, 370),
+}
+CASES = {
+    **{name: ({}, cause) for name, cause in (OF_MEMBERS | WITH_HOSTS).items()},
+    **{f"external: {x}": (EXTERNAL, cause) for x, cause in OF_MEMBERS.items()},
+    "adopted: a member is stopped": ({"origin": "adopted"}, faults("stop")),
+    "adopted: the certificates expire soon": ({"origin": "adopted"}, days_later(363)),
+    "two of five hosts are lost": ({"members": 5}, faults("lose", "lose")),
+    "one of five is stopped, one lost": ({"members": 5}, faults("lose", "stop")),
+    "passwords, and two are stopped": ({"tls": "off", "auth": True}, faults("stop", "stop")),
+    "the certificate of a consumer expires": (
+        {"tls": "given", "consumers": True},
+        expiring_at_patroni,
+    ),
+}
+
+
+def document_of(user, command):
+    result = user.site.run((*command.split(), "-o", "json"))
+    return result.code, json.loads(result.text)
+
+
+def on_the_dashboard(user):
+    """The kind of its verdict, and its findings as text."""
+
+    async def look():
+        (cluster,) = watched((), None, ExternalCluster(), News())
+        cluster.chosen = cluster.choose()
+        async with opened(cluster.chosen, cluster.external) as cluster.context:
+            cluster.status = await status_of_cluster(cluster.context)
+            await cluster._diagnose()
+        return verdict(cluster)[0], findings_view(cluster, changes=False)
+
+    user.world.controller = Command(user.site.stage, user.site.home, 0, lambda: None)
+    kind, view = user.site.stage.run(look())
+    return kind, unescape(re.sub("<button.*?</button>|<[^>]+>", " ", view))
+
+
+def words(text):
+    return re.sub(r"[\s`]", "", text)
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case):
+    variant, cause = CASES[case]
+    user = begin(**variant)
+    cause(user)
+    code, diagnosis = document_of(user, "doctor")
+    first = diagnosis["findings"][0]
+    assert code == 1, first
+
+    code, status = document_of(user, "status")
+    assert (code, status["cluster"]["healthy"]) == (1, False)
+    same = ("rule", "severity", "where", "remedy")
+    assert [status["worst"][each] for each in same] == [first[each] for each in same]
+    said = user.type("status").text
+    assert said.startswith("✗") and words(first["remedy"]) in words(said)
+    assert advice.suggestions(said)[:1] == advice.suggestions(first["remedy"])[:1], said
+
+    kind, view = on_the_dashboard(user)
+    assert kind == "bad" and re.findall(r"\b[A-Z]+-?\d+\b", view)[0] == first["rule"], view
+    assert words(first["remedy"]) in words(view)
+
+    repairs_nothing = "--only compare" if first["rule"] == "BAK-001" else "--only backup"
+    upkeep = user.type(f"upkeep run {repairs_nothing} --only doctor")
+    if cause is lose_state:  # it does not look at a cluster of which it has no records
+        assert upkeep.code == 2 and "state import" in upkeep.text
+        return
+    assert upkeep.code == 1
+    problems = upkeep.text.rpartition(" you:\n")[2]
+    assert advice.suggestions(problems)[:1] == advice.suggestions(first["remedy"])[:1]
+
+
+@pytest.mark.parametrize("variant", [{}, {"origin": "adopted"}, EXTERNAL], ids=str)
+def test_all_are_content_with_a_healthy_cluster(begin, variant):
+    user = begin(**variant)
+    for command in ("status", "doctor", "doctor --deep", "upkeep run --only doctor"):
+        assert user.type(command).code == 0, user.transcript[-1]
+    assert on_the_dashboard(user)[0] != "bad"
+
+
+def test_status_logs_in_to_no_consumer_that_upkeep_has_checked_today(begin, monkeypatch):
+    user, looks, look = begin(consumers=True), [], PatroniHost.look
+    assert user.type("upkeep run --only certificates").code == 0
+    monkeypatch.setattr(PatroniHost, "look", lambda *given: looks.append(1) or look(*given))
+    assert user.type("status").code == 0 and not looks
+    wait(user, 1.5)
+    assert user.type("status").code == 0 and looks
