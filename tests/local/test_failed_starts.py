@@ -3,9 +3,11 @@ remedy is followed as printed."""
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import struct
+import subprocess
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -18,6 +20,7 @@ from tests.field.cluster import PROOF, Cluster, Member, release, until
 from tests.field.following import follow
 from tests.field.machine import machine_of
 from tests.field.measuring import SITUATIONS, User, recreated
+from tests.local import changing
 
 pytestmark = [
     pytest.mark.local,
@@ -226,6 +229,46 @@ async def test_a_member_that_was_only_stopped_is_started(
         await follow(first, user, member)
         await has_everything(user, member)
         assert not [x for x in await user.asks_doctor() if "log says" in x["why"]]
+
+
+async def write(keys: list[str], cluster: changing.Cluster) -> None:
+    async with CoreClient([f"http://127.0.0.1:{cluster.ports[0][0]}"]) as client:
+        for key in keys:
+            await client.kv.put(key, "x" * 200)
+
+
+@pytest.mark.parametrize(
+    ("count", "harm"), [(1, cross_link), *([(1, flip_in_wal), (3, flip_in_wal)] if LONG else [])]
+)
+def test_with_a_cluster_file_the_remedy_brings_back_every_key(
+    tmp_path: Path, count: int, harm: Harm
+) -> None:
+    """All members are stopped, and all but the first of several are damaged."""
+    cluster = changing.Cluster.at(tmp_path)
+    try:
+        cluster.begin_with(count, "--no-tls", "--etcd", str(release((3, 5)).etcd))
+        cluster.edit("etcd:\n", "etcd:\n  options: {snapshot-count: 100}\n")
+        cluster.run("apply", "--yes")
+        keys = [f"/app/{number}" for number in range(KEYS)]
+        asyncio.run(write(keys, cluster))
+        cluster.run("apply", "--yes")  # the guard notes its last snapshot
+        cluster.run("down", "--yes")
+        for data in sorted(cluster.state.glob("members/*/data/member"))[count // 3 :]:
+            harm(data)
+        first = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
+        assert first["rule"] in ("DATA-016", "DATA-017"), first
+        for command in first["commands"]:
+            if "etcdpilot" in command["argv"][0]:
+                cluster.run(*command["argv"][1:], "--yes")
+            else:
+                subprocess.run(command["argv"], cwd=cluster.path, check=True)
+        cluster.run("down", "--yes")
+        cluster.run("up", code=None)  # members that were left out are still absent
+        assert set(keys) <= set(
+            cluster.run("ctl", "--", "get", "/app/", "--prefix", "--keys-only").out.split()
+        )
+    finally:
+        cluster.close()
 
 
 REPORTED = ["added-again-with-old-data", "flag-removed-by-upgrade"]

@@ -11,6 +11,7 @@ import pytest
 
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.hosts.examining import listeners
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.hosts.wal import CHECKSUM, ENTRY, METADATA, SNAPSHOT, encoded, extend, framed
 from etcdpilot.model.advice import Remedy
@@ -173,6 +174,28 @@ def test_another_etcd_on_its_port_does_not_make_its_data_foreign() -> None:
     assert [each.rule for each in found] == ["CLU-034"]
 
 
+@pytest.mark.parametrize("data", [{"cluster_id": "ff"}, {"damage": BAD_WAL, "applied": 10**6}])
+def test_a_member_that_may_have_the_only_copy_is_not_simply_replaced(data) -> None:
+    first, *_ = diagnose(one_down(seen(2, data=data)))
+    assert str(first.remedy).startswith("First check that the other members have your keys")
+
+
+def test_an_invalid_value_is_named_with_its_option() -> None:
+    line = 'invalid value "2G" for flag -quota-backend-bytes: parse error'
+    assert log_report([line, "Usage:"]).crash.values == ("2G", "quota-backend-bytes")
+
+
+def test_only_what_listens_at_its_own_addresses_is_in_its_way() -> None:
+    urls = {"listen-client-urls": "https://10.0.0.1:2379", "listen-peer-urls": "http://[::1]:2380"}
+    sockets = (
+        'LISTEN 0 4096 10.0.0.2:2379 0.0.0.0:* users:(("etcd",pid=1,fd=7))\n'
+        'LISTEN 0 4096 *:2380 *:* users:(("my proxy",pid=2,fd=7))\n'
+    )
+    found = listeners(sockets, replace(seen(2).asked, options=urls))
+    assert found == (("*:2380", "my proxy (process 2)"),)
+    assert "my proxy" in diagnose(one_down(seen(2, listeners=found)))[0].what
+
+
 def test_a_full_disk_is_freed_before_damaged_data_is_replaced() -> None:
     start = seen(2, fatal("no space left on device"), data={"damage": BAD_WAL}, free_bytes=0)
     first, second, *_ = diagnose(one_down(start))
@@ -186,7 +209,9 @@ def test_what_could_not_be_read_is_named() -> None:
 
 
 async def examined(folder: Path, log: LogSource):
-    return await examine(LocalMachine().run, StartQuestion("m1", {}, str(folder / "a b'c"), log))
+    """No other etcd of this machine has its port."""
+    urls = dict.fromkeys(("listen-client-urls", "listen-peer-urls"), "http://127.0.0.1:1")
+    return await examine(LocalMachine().run, StartQuestion("m1", urls, str(folder / "a b'c"), log))
 
 
 async def test_the_log_of_the_previous_container_is_read(tmp_path: Path) -> None:

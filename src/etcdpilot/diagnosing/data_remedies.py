@@ -8,16 +8,21 @@ a quorum. Only then comes what may lose writes. No step deletes a file.
 from __future__ import annotations
 
 import posixpath
+import re
 
-from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
+from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing, statuses_of
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
+from etcdpilot.diagnosing.thresholds import LAGGING
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.units import plural
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
+NOT_ITS_OWN = (StartFault.FOREIGN_DATA, StartFault.REMOVED)
 LOOK_AGAIN = Command("doctor")
 LOOK_AT_ALL = Command("doctor --host HOST…")
 
@@ -31,14 +36,14 @@ def data_remedy(
         return joining(member, evidence, None)  # its new ID has acknowledged nothing
     if member.is_supported:
         return Remedy(first, replacement(member, evidence))
-    if can_be_rebuilt(member, evidence):
+    if can_be_rebuilt(member):
         return rebuilding(member, evidence)
-    if fault is StartFault.REMOVED:
+    if fault is StartFault.REMOVED and not evidence.managed:
         return Remedy(
             "Do not start it with this data. Ask the remaining members how it can join again:",
             LOOK_AT_ALL,
         )
-    spoiled = tuple(x for x in failed if x.is_spoiled and not can_be_rebuilt(x, evidence))
+    spoiled = tuple(x for x in failed if x.is_spoiled and not can_be_rebuilt(x))
     voters = max(voters_of(member, evidence), len(failed))
     if voters - len(spoiled) > voters // 2:
         return Remedy(first, waiting(member, failed, evidence))
@@ -89,7 +94,7 @@ def stopping(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
 def replacement(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     """The old ID leaves the cluster before the data is renamed, so it can never start empty."""
     name, entry = member.name, member.entry
-    intro = "The other members have every acknowledged write."
+    intro = what_the_others_have(member, evidence)
     if evidence.managed:
         return f"{intro} Replace it; its data is renamed: " + Command("member replace {}", name)
     failing = tuple(
@@ -105,12 +110,28 @@ def replacement(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
         )
     if entry is None:
         return Remedy(
+            intro if member.faults[-1].fault is StartFault.FOREIGN_DATA else "",
             "If it was meant to leave, disable its service. Otherwise let it join again.",
             joining(member, evidence, adding(member)),
         )
     return Remedy(
         f"{intro} Put an empty member in its place.",
         joining(member, evidence, Command("member replace {}", name)),
+    )
+
+
+def what_the_others_have(member: FailedMember, evidence: ClusterEvidence) -> str:
+    """If a majority lost its data and began again, this member may have the only copy."""
+    statuses = [x for name, x in statuses_of(evidence).items() if name != member.name]
+    reached = max((each.raft_index for each in statuses), default=member.data.applied)
+    is_ahead = member.data.applied > reached + LAGGING or member.data.applied > 2 * reached
+    clusters = {as_hex(each.cluster_id) for each in statuses}
+    if not is_ahead and member.data.cluster_id in (*clusters, ""):
+        return "The other members have every acknowledged write."
+    ahead = f" (its raft index is {member.data.applied}, theirs only {reached})" if is_ahead else ""
+    return (
+        f"First check that the other members have your keys{ahead}. If they have begun again with empty data, "
+        f"{member.asked.database} may be the only copy: then stop here, and restore from that. If they have them:"
     )
 
 
@@ -146,13 +167,9 @@ def reloading(member: FailedMember) -> Command | None:
     return Command.shell("systemctl daemon-reload") if is_unit else None
 
 
-def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    """The guard of a cluster file refuses a start without the snapshot files that it has seen."""
-    host = evidence.host(member.name)
-    marker = host.observed.value.marker if host and isinstance(host.observed, Known) else None
-    is_guarded = isinstance(marker, Known) and marker.value.last_index > 0
+def can_be_rebuilt(member: FailedMember) -> bool:
     is_database = member.is_spoiled and member.faults[-1].fault is StartFault.DATABASE
-    return is_database and bool(member.data.in_the_way) and not is_guarded
+    return is_database and bool(member.data.in_the_way)
 
 
 def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
@@ -163,9 +180,25 @@ def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     )
     return Remedy(
         "Its WAL is intact and has every write, so etcd can build the database again. That loses nothing. "
-        f"{on_host(member)}, rename what is in the way, and start it:",
+        f"{on_host(member)}, rename what is in the way:",
         *moves,
+        for_the_guard(member) if evidence.managed else "",
+        "Then start it:",
         start(member, evidence),
+    )
+
+
+def for_the_guard(member: FailedMember) -> Remedy:
+    """It goes by the names of files. etcd skips an empty snapshot, and soon takes a new one."""
+    asked = member.asked
+    newest = max((x.path for x in member.seen.files if x.path.endswith(".snap")), default="")
+    if not newest:
+        return Remedy()
+    owner = ["-o", asked.user] if asked.user else []
+    return Remedy(
+        "Put an empty file in the place of its last snapshot, so that its data does not count as old:",
+        Command.shell("install -d -m 700 {} {}", owner, asked.snap),
+        Command.shell("install -m 600 {} /dev/null {}", owner, newest),
     )
 
 
@@ -176,15 +209,13 @@ def aside(path: str, member: FailedMember, evidence: ClusterEvidence) -> str:
 def waiting(
     member: FailedMember, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
 ) -> Remedy:
-    keep = "Do not delete its data, and do not start it without: acknowledged writes could be lost."
+    keep = "Keep its data, and do not start it empty: acknowledged writes could be lost."
     others = [x for x in failed if x is not member and not x.works]
-    repaired = tuple(
-        x.name for x in others if x.faults and (not x.is_spoiled or can_be_rebuilt(x, evidence))
-    )
-    stopped = tuple(x for x in others if not x.faults and not x.seen.runs)
+    repaired = tuple(x.name for x in others if x.faults and (not x.is_spoiled or can_be_rebuilt(x)))
+    stopped = tuple(x for x in others if not x.faults and x.seen.runs is False)
     if not others and not evidence.managed:
         return Remedy(
-            f"{keep} The other members can form a quorum without it, but none was found from here. Start those that "
+            f"{keep} The other members can form a quorum without it, but show none from here. Start those that "
             "are down. Then look at all hosts, which says how to replace this member:",
             LOOK_AT_ALL,
         )
@@ -202,14 +233,14 @@ def last_resort(
     member: FailedMember, spoiled: tuple[FailedMember, ...], voters: int, evidence: ClusterEvidence
 ) -> Advice:
     """Too few members have their data for a quorum."""
-    usable = [x for x in spoiled if x.data.applied and x.faults[-1].fault in KEEPS_DATABASE]
+    usable = [x for x in spoiled if x.data.applied and x.faults[-1].fault not in NOT_ITS_OWN]
     best = max(usable, key=lambda each: each.data.applied, default=None)
     if evidence.managed:
-        return with_cluster_file(spoiled, best, voters)
+        return with_cluster_file(spoiled, best, voters, evidence)
     manager = evidence.manager_of(member.asked.name)
     if len(spoiled) < voters:
         return with_survivors(spoiled, evidence)
-    is_sure = member.entry is not None or member.data.voters > 0
+    is_sure = member.entry is not None or member.data.voters >= max(1, len(member.first_peers))
     check = Remedy(
         "If the cluster has other members, do nothing here, and look at all hosts: " + LOOK_AT_ALL,
         "Otherwise:",
@@ -228,32 +259,43 @@ def last_resort(
     return steps if is_sure else Remedy(check, steps)
 
 
-KEEPS_DATABASE = (StartFault.WAL, StartFault.SNAPSHOT)
-
-
 def with_cluster_file(
-    spoiled: tuple[FailedMember, ...], best: FailedMember | None, voters: int
+    spoiled: tuple[FailedMember, ...],
+    best: FailedMember | None,
+    voters: int,
+    evidence: ClusterEvidence,
 ) -> Remedy:
-    """`recover quorum` applies the WAL to a database that is only old."""
-    readable = [x for x in spoiled if x.data.applied and x.faults[-1].fault is StartFault.DATABASE]
-    kept = max((*readable, *([best] if best else [])), key=reach, default=None)
-    if kept is None and len(spoiled) >= voters:
+    """`recover quorum` compares the members that it is left with, and applies their WAL."""
+    if len(spoiled) < voters or (best is not None and voters > 1):
+        kept = best if len(spoiled) >= voters else None
+        return Remedy(
+            "Too few members have sound data for a quorum. Continue with the newest that is left. This says what would "
+            "be lost, and asks:",
+            Command("recover quorum").option("--lost", *(x.name for x in spoiled if x is not kept)),
+        )
+    if best is None:
         return Remedy(
             "No member has a sound database. Restore the newest backup; later writes are lost, and the damaged "
             "data is renamed:",
             Command("restore latest"),
         )
-    lost = (each.name for each in spoiled if each is not kept or len(spoiled) < voters)
+    asked, copy = best.asked, f"{best.name}-{suffix(evidence)}.db"
+    fetch = Command.shell("cp {} {}", asked.database, copy)
+    if asked.host:
+        fetch = Command.shell("scp {} {}", f"root@{asked.host}:{asked.database}", copy)
     return Remedy(
-        "Too few members have sound data for a quorum. Continue with the newest that is left. This says what would "
-        "be lost, and asks:",
-        Command("recover quorum").option("--lost", *lost),
+        f"Its database can be read, so restore a copy of that. {loss(best, spoiled)}",
+        fetch,
+        Command("restore {} --without-checksum", copy),
     )
 
 
-def reach(member: FailedMember) -> int:
-    is_wal_sound = all(each.fault is not StartFault.WAL for each in member.data.damage)
-    return max(member.data.applied, member.data.logged if is_wal_sound else 0)
+def loss(best: FailedMember, spoiled: tuple[FailedMember, ...]) -> str:
+    """etcd commits to its database every 100 ms."""
+    behind = max(each.data.logged for each in spoiled) - best.data.applied
+    if behind <= 0:
+        return "Writes of the last moment before the crash may be missing."
+    return f"It lacks up to {plural(behind, 'log entry', 'log entries')}. If a backup is newer, restore that instead."
 
 
 def with_survivors(spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence) -> Remedy:
@@ -271,7 +313,7 @@ def with_survivors(spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence)
 def from_database(
     member: FailedMember, spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence
 ) -> Remedy:
-    """A restore gives the database a new WAL. etcd commits to it every 100 ms."""
+    """A restore gives the database a new WAL."""
     asked, manager = member.asked, evidence.manager_of(member.asked.name)
     old, new = (f"{asked.data}/member.{each}{suffix(evidence)}" for each in ("", "restored-"))
     program = "etcdctl" if member.log.version.startswith(("3.3.", "3.4.")) else "etcdutl"
@@ -281,16 +323,14 @@ def from_database(
         *(program, f"{old}/snap/db", new, asked.name),
         *(f"{asked.name}={asked.peer_urls[0]}", asked.peer_urls[0]),
     ).option("--wal-dir", asked.options.get("wal-dir"))
-    behind = max(each.data.logged for each in spoiled) - member.data.applied
-    loss = (
-        f"The last {behind} log entries are not in it"
-        if behind > 0
-        else "Writes of the last moment before the crash may be missing"
-    )
+    if not manager.can_be_adopted and re.match(r"3\.(5\.\d\d|[6-9]\.)", member.log.version):
+        restore = restore.plus(
+            "--bump-revision 1000000000 --mark-compacted"
+        )  # for the caches of Kubernetes
     places = [f"{asked.data}/member", *([asked.wal] if "wal-dir" in asked.options else [])]
     others = tuple(each.name for each in spoiled if each is not member)
     return Remedy(
-        f"Its database is sound, so restore that as a cluster of one member. {loss}.",
+        f"Its database can be read, so restore that as a cluster of one member. {loss(member, spoiled)}",
         f"First stop {listed(others)}." if others else "",
         f"{on_host(member)}, with the {program} of etcd's release archive:",
         stopping(member, evidence),

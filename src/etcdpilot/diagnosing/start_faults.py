@@ -107,6 +107,8 @@ def failed_member(seen: StartEvidence, evidence: ClusterEvidence) -> FailedMembe
     own_id = seen.data.value.member_id if isinstance(seen.data, Known) else ""
     member = member_for(seen.asked, evidence, own_id)
     works = member is not None and bool(standing(member, evidence).works)
+    if seen.runs is False and member is not None and standing(member, evidence).runs_in_vain:
+        seen = replace(seen, runs=None)  # its process was not recognised
     name, entry = seen.asked.name, member.entry if member else None
     found = FailedMember(
         member.name if member and entry and entry.name else name, seen, entry, False, works
@@ -160,7 +162,8 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     """With what its host shows now."""
     seen, sentence = member.seen, crash.sentence
     if crash.fault is StartFault.PERMISSION:
-        sentence = wrong_owner(member) or "it may not read or write one of its files"
+        path = denied_path(crash) or "one of its files"
+        sentence = wrong_owner(member) or f"it may not read or write {path} (permission denied)"
     elif crash.fault is StartFault.DISK_FULL and seen.free_bytes is not None:
         left = "no inodes" if seen.free_inodes == 0 else size(seen.free_bytes)
         sentence = f"the disk of {member.asked.data} {'is' if is_full(seen) else 'was'} full, and has {left} left"
@@ -177,18 +180,25 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     return replace(crash, sentence=sentence)
 
 
+def denied_path(crash: Crash) -> str:
+    found = re.search(r"(/[^\s:]+): permission denied", crash.line)
+    return found[1] if found else ""
+
+
 def not_added(member: FailedMember) -> str:
     return f"it was not added to the cluster: {member.asked.peer_urls[0]} is not in the member list"
 
 
 def unlogged_fault(member: FailedMember) -> Crash | None:
     """What will keep it from starting."""
-    if member.seen.runs:
+    if member.seen.runs is not False:
         return None
     if sentence := wrong_owner(member):
         return Crash("", StartFault.PERMISSION, sentence)
-    if is_full(member.seen):
+    if 0 in (member.seen.free_bytes, member.seen.free_inodes):
         return explained_fault(Crash("", StartFault.DISK_FULL), member)
+    if member.seen.listeners:
+        return explained_fault(Crash("", StartFault.PORT), member)
     if member.is_empty and member.is_supported and not member.entry:
         return Crash("", StartFault.NOT_ADDED, not_added(member))
     return None
@@ -211,7 +221,7 @@ def wrong_owner(member: FailedMember) -> str:
 
 def listener(crash: Crash, seen: StartEvidence) -> tuple[str, str] | None:
     port = re.search(r"(:\d+): bind", crash.line)
-    return next((x for x in seen.listeners or () if port and x[0].endswith(port[1])), None)
+    return next((x for x in seen.listeners or () if not port or x[0].endswith(port[1])), None)
 
 
 def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
@@ -230,7 +240,7 @@ def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
         member.is_empty
         and has_run
         and not is_out
-        and not (member.seen.runs and not member.log.crash)
+        and not (member.seen.runs is not False and not member.log.crash)
     ):
         sentence = f"it has lost its data, and {member.asked.data} is empty or missing"
         return Crash("", StartFault.LOST_DATA, sentence)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -17,7 +16,7 @@ from etcdpilot.diagnosing.data_remedies import (
     reloading,
     start,
 )
-from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
+from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members, is_full
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.codes.start_codes import CODE_OF
 from etcdpilot.model.etcd.etcd_options import nearest, option
@@ -28,10 +27,10 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
 
-DOWN = "CLU-004"
+DOWN, NO_ANSWER = "CLU-004", "CLU-022"
 # These would advise to start a member that cannot start.
 OF_MEMBER = (DOWN, "CLU-006", "CLU-007", "CLU-026", "HOST-003")
-OF_CLUSTER = ("CLU-003", "CLU-022")
+OF_CLUSTER = ("CLU-003", NO_ANSWER)
 
 
 def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -39,25 +38,22 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     failed = failed_members(evidence)
     lost = dict(evidence.desired.lost) if evidence.desired else {}
     faults = [(x, each) for x in failed if x.name not in lost for each in x.faults]
-    faults.sort(
-        key=lambda each: each[1].fault.spoils_data and not can_be_rebuilt(each[0], evidence)
-    )
+    faults.sort(key=lambda each: each[1].fault.spoils_data and not can_be_rebuilt(each[0]))
     causes = [finding(member, crash, failed, evidence) for member, crash in faults]
-    stopped = [x for x in failed if not (x.faults or x.works or x.seen.runs or evidence.managed)]
-    causes += [
+    stopped = [
         only_stopped(x, evidence)
-        for x in stopped
+        for x in failed
+        if x.seen.runs is False and not (x.faults or x.works or evidence.managed)
         if isinstance(x.seen.log, Known) or isinstance(x.seen.data, Known)
     ]
-    if not causes:
+    if not causes and not stopped:
         return found
-    own = {each.where: each for each in reversed(causes)}
+    own = {each.where: each for each in reversed((*causes, *stopped))}
     own |= {f"{x.entry.id:x}": own[x.name] for x in failed if x.entry and x.name in own}
-    consequences = (following(each, own, has_fault=bool(faults)) for each in found)
-    rest = [each for each in consequences if each is not None]
-    if faults or not quorum_of(evidence).voters or quorum_of(evidence).holds:
-        return [*causes, *rest]
-    return [*rest, *causes]
+    # That a member is stopped explains no more than the finding that it does not answer.
+    at = next((i for i, each in enumerate(found) if each.rule in (DOWN, NO_ANSWER)), len(found))
+    rest = [following(each, own, has_fault=bool(faults)) for each in found]
+    return [each for each in (*causes, *rest[:at], *stopped, *rest[at:]) if each is not None]
 
 
 def following(found: Finding, own: dict[str, Finding], *, has_fault: bool) -> Finding | None:
@@ -69,7 +65,7 @@ def following(found: Finding, own: dict[str, Finding], *, has_fault: bool) -> Fi
         return None
     if cause and found.rule in OF_MEMBER and cause.rule != DOWN:
         return replace(found, remedy=f"Follow the finding {cause.rule} of {cause.where}.")
-    if found.rule in OF_CLUSTER and (has_fault or found.rule == "CLU-022"):
+    if found.rule in OF_CLUSTER and (has_fault or found.rule == NO_ANSWER):
         names = listed(tuple(sorted({each.where for each in own.values()})))
         keep = " Do not restart members that run." if found.rule == "CLU-003" else ""
         return replace(found, remedy=f"Follow the findings of {names}.{keep}")
@@ -84,7 +80,11 @@ def severity_of(member: FailedMember, evidence: ClusterEvidence) -> Severity:
 def finding(
     member: FailedMember, crash: Crash, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
 ) -> Finding:
-    state = "does not work" if member.seen.runs and not member.log.crash else "does not start"
+    state = (
+        "does not work"
+        if member.seen.runs is not False and not member.log.crash
+        else "does not start"
+    )
     if member.works:
         state = "ends again and again" if member.log.repeated else "works alone"
     sentence = crash.sentence or "it ends with a line that etcdpilot does not know"
@@ -223,16 +223,19 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
             if any(each.uid == member.seen.uid for each in member.foreign_files)
             else None,
         )
-    path = re.search(r"(/[^\s:]+): permission denied", crash.line)
+    if asked.user and not member.seen.files and asked.data in crash.line:
+        create = Command.shell("install -d -m 700 -o {} {}", asked.user, asked.data)
+        return Remedy(f"{there}, create its data directory, which {asked.user} may not do:", create)
+    path = denied_path(crash)
     user = asked.user or "etcd"
-    if path and asked.user and path[1] in asked.options.values() and path[1] != asked.data:
+    if path and asked.user and path in asked.options.values() and path != asked.data:
         return Remedy(
-            f"{there}, let {user} read the file, and enter the directories above it:",
-            Command.shell("chown {} {}", user, path[1]),
+            f"{there}, let the user {user} read the file, and enter the directories above it:",
+            Command.shell("chown {} {}", user, path),
         )
     return Remedy(
-        f"{there}, let {user} use this path. If its owners and modes are right, SELinux or AppArmor denies it.",
-        Command.shell("namei -l {}", path[1] if path else asked.data),
+        f"{there}, let the user {user} use this path. If its owners and modes are right, SELinux or AppArmor denies it.",
+        Command.shell("namei -l {}", path or asked.data),
     )
 
 

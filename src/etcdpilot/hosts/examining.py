@@ -12,6 +12,11 @@ from etcdpilot.model.reports.starts import ListedFile, StartQuestion
 # Takes what it is doing, a script and its arguments. Returns the output, or raises HostFailed.
 RunScript = Callable[..., Awaitable[bytes]]
 BLOCK = 1 << 16
+LISTENING = {
+    "listen-client-urls": "http://localhost:2379",
+    "listen-peer-urls": "http://localhost:2380",
+    "listen-metrics-urls": "",
+}
 TLS_FILES = tuple(
     f"{port}{name}-file" for port in ("", "peer-") for name in ("cert", "key", "trusted-ca")
 )
@@ -91,13 +96,21 @@ def listed_file(line: str) -> ListedFile:
     return ListedFile(path, int(size), int(uid), owner, int(mode, 16), float(changed))
 
 
-def listeners(sockets: str, ports: set[str]) -> tuple[tuple[str, str], ...]:
-    """Address and program, from the output of `ss`. It names only programs of this user, unless
-    that is root."""
+def listeners(sockets: str, asked: StartQuestion) -> tuple[tuple[str, str], ...]:
+    """Address and program of what listens where the member does, from the output of `ss`. That
+    names only programs of this user, unless it is root."""
+    urls = ",".join(asked.options.get(name, default) for name, default in LISTENING.items())
+    wanted = [place(each) for each in re.findall(r"https?://([^,/\s]+)", urls)]
     found = []
-    for line in sockets.splitlines():
-        words = line.split()
-        if len(words) > 3 and words[3].rpartition(":")[2] in ports:
-            program = re.search(r'\(\("([^"]*)",pid=(\d+)', line)
+    for words in (line.split(None, 5) for line in sockets.splitlines()):
+        host, port = place(words[3] if len(words) > 3 else "")
+        if any(port == own and (host == ours or "*" in (host, ours)) for ours, own in wanted):
+            program = re.search(r'\(\("([^"]*)",pid=(\d+)', words[-1])
             found.append((words[3], f"{program[1]} (process {program[2]})" if program else ""))
     return tuple(found)
+
+
+def place(address: str) -> tuple[str, str]:
+    host, _, port = address.rpartition(":")
+    host = host.partition("%")[0].strip("[]")
+    return {"0.0.0.0": "*", "::": "*", "localhost": "127.0.0.1"}.get(host, host), port

@@ -233,7 +233,7 @@ CAUSES = (
         fault=StartFault.OTHER_CLUSTER,
     ),
     Cause(
-        r"invalid value \\?\"(.+?)\\?\" for (\S+?):",
+        r"invalid value \\?\"(.+?)\\?\" for (?:flag -|)(\S+?):",
         "{1} is not a valid value of {2}",
         OPTIONS,
         fault=StartFault.OPTION,
@@ -325,7 +325,7 @@ CAUSES = (
     Cause(
         r"detected disallowed custom content in v2store|illegal v2store content",
         "it has keys of the v2 API, with which etcd 3.6 and later do not start",
-        "Start it with etcd 3.5 again. Copy the v2 keys that you need, and delete them before the upgrade.",
+        "Go back to etcd 3.5. Before the next upgrade, copy the v2 keys that you need, and delete them.",
     ),
     Cause(
         r"input/output error|read-only file system|structure needs cleaning",

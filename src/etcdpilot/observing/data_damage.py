@@ -31,17 +31,16 @@ from etcdpilot.model.units import size
 ReadPiece = Callable[[str, int, int], bytes]
 PIECE = 4 << 20
 WHOLE_DATABASE = 128 << 20  # of a larger one, only the small buckets are read
+SMALL_DATABASE = 16 << 20  # the same for a member that shows no sign of damage
 LARGEST_FILE = 128 << 20  # etcd begins a new WAL file after 64 MB
 MOST_WAL_FILES = 6  # etcd keeps five
 ADD_VOTER, REMOVE = 0, 1  # types of raft's ConfChange
 
 
 class BoltPieces(BoltFile):
-    def __init__(self, file: ListedFile, read: ReadPiece) -> None:
-        self._step = PIECE if file.size <= WHOLE_DATABASE else BLOCK
-        self._piece = lru_cache(WHOLE_DATABASE // self._step)(
-            lambda at: read(file.path, at, self._step)
-        )
+    def __init__(self, file: ListedFile, read: ReadPiece, step: int) -> None:
+        self._step = step
+        self._piece = lru_cache(WHOLE_DATABASE // step)(lambda at: read(file.path, at, step))
         self._usual, self.file_size = 0, file.size
         self.meta = self._newest_meta()
 
@@ -56,6 +55,7 @@ class DatabaseReading:
     damage: str = ""  # follows "its database"
     progress: AppliedProgress = field(default_factory=AppliedProgress)
     members: tuple[StoredMember, ...] = ()
+    is_large: bool = False  # so its keys were not read
 
     @property
     def applied(self) -> int:
@@ -100,28 +100,33 @@ def data_report(
     read: ReadPiece,
     *,
     is_changing: bool,
+    has_crashed: bool,
     needs_snap_files: bool,
 ) -> DataReport:
     """`is_changing`: etcd runs, so pages and records may be read while they are written.
     `needs_snap_files`: it is older than 3.7, which goes by the snapshot records in the WAL."""
     regular = {each.path: each for each in files if stat.S_ISREG(each.mode)}
     logs, snaps = named(regular, asked.wal, ".wal"), named(regular, asked.snap, ".snap")
-    database = read_database(regular.get(asked.database), read)
+    file = regular.get(asked.database)
+    limit = WHOLE_DATABASE if has_crashed else SMALL_DATABASE
+    database = read_database(file, read, limit)
     version = database.progress.storage_version or database.progress.cluster_version
     start = raft_snapshot(snaps, read)
     is_behind = bool(database.damage) or database.applied < start.index
-    wal = read_wal(logs, read, MOST_WAL_FILES if is_behind else 1)
+    may_rebuild = is_behind and bool(logs) and (not database.damage or index_of(logs[0]) == 0)
+    wal = read_wal(logs, read, MOST_WAL_FILES if may_rebuild else 1)
     damage = [*wal_damage(asked, logs, wal, database)]
     if logs and not damage and needs_snap_files:
         damage += snapshot_damage(logs, wal, start)
     is_wal_sound = bool(logs) and not damage
+    if damage and not has_crashed:  # its database may have to be restored
+        database = read_database(file, read, limit := WHOLE_DATABASE)
     # etcd replaces its database with one that the leader has sent.
     is_received = f"{asked.snap}/{start.index:016x}.snap.db" in regular
     if logs and not is_received:
         damage[:0] = database_damage(asked, database, wal, start)
     if is_changing:
         damage = [] if wal.damage or database.damage or is_behind else damage
-    is_large = asked.database in regular and regular[asked.database].size > WHOLE_DATABASE
     return DataReport(
         has_wal=bool(logs),
         damage=tuple(damage),
@@ -135,8 +140,8 @@ def data_report(
         in_the_way=in_the_way(asked, logs, snaps, wal, database, needs_snap_files)
         if is_wal_sound
         else (),
-        unchecked=f"the pages of its database, which is larger than {size(WHOLE_DATABASE)}"
-        if is_large
+        unchecked=f"the pages of its database, which is larger than {size(limit)}"
+        if database.is_large
         else "",
     )
 
@@ -158,16 +163,19 @@ def index_of(file: ListedFile) -> int:
     return indexes((name_of(file),))[0]
 
 
-def read_database(file: ListedFile | None, read: ReadPiece) -> DatabaseReading:
+def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> DatabaseReading:
     if file is None or not file.size:
         return DatabaseReading("is missing" if file is None else "is empty")
     found = DatabaseReading()
     try:
-        database = BoltPieces(file, read)
+        database = BoltPieces(file, read, BLOCK)
         database.require_whole()
+        found.is_large = database.meta.size > limit  # the file grows in larger steps
+        if not found.is_large:
+            database = BoltPieces(file, read, min(PIECE, (database.meta.size // BLOCK + 1) * BLOCK))
         tables = read_tables(database)
         found.progress, found.members = tables.progress, tables.members
-        for bucket in database.buckets() if file.size <= WHOLE_DATABASE else ():
+        for bucket in () if found.is_large else database.buckets():
             for _ in database.leaves(bucket):
                 pass
     except Corrupt as wrong:

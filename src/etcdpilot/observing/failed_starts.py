@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from etcdpilot.hosts import examining
@@ -49,20 +50,20 @@ async def examine(
 
 def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEvidence:
     """ValueError if this is not the output of the script."""
-    urls = (asked.options.get(f"listen-{each}-urls", "") for each in ("client", "peer", "metrics"))
-    ports = set(re.findall(r":(\d+)(?=[,/]|$)", ",".join(urls))) or {"2379", "2380"}
+    listeners = examining.listeners(said["sockets"][0], asked) if said["sockets"] else None
+    may_be_own = any("etcd" in program or not program for _, program in listeners or ())
     blocks, block, inodes, all_inodes = map(int, (said["free"] or ["0 0 0 0"])[0].split())
     has_process = any(re.fullmatch(r"MainPID=[1-9]\d*", each) for each in said["pid"])
     return StartEvidence(
         asked,
         log_in(said, asked),
         IN_USE,
-        runs=has_process or bool(said["locked"]),
+        runs=True if has_process or said["locked"] else None if may_be_own else False,
         files=tuple(map(examining.listed_file, said["file"])),
         uid=int((said["uid"] or ["0"])[0] or 0),
         free_bytes=blocks * block if block else None,
         free_inodes=inodes if all_inodes else None,
-        listeners=examining.listeners(said["sockets"][0], ports) if said["sockets"] else None,
+        listeners=listeners,
         bad_files=(
             *((path, "is missing") for path in said["missing"]),
             *((path, "is empty, cut off or not PEM") for path in said["unreadable"]),
@@ -100,21 +101,30 @@ async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] |
             raise OSError(f"{path} could not be read") from error
 
     def read(path: str, offset: int, length: int) -> bytes:
+        if time.monotonic() > deadline:
+            raise TimeoutError
         waiting = asyncio.run_coroutine_threadsafe(fetch(path, offset, length), loop)
         return waiting.result(DATA_SECONDS)
 
-    try:
-        report = await asyncio.to_thread(
-            data_report,
+    def report() -> DataReport:
+        return data_report(
             found.asked,
             found.files,
             read,
-            is_changing=bool(found.runs) and log.crash is None,
+            is_changing=found.runs is not False and log.crash is None,
+            has_crashed=log.crash is not None,
             needs_snap_files=bool(re.match(r"3\.[0-6]\.", log.version)),
         )
+
+    # The scripts that it waits for run in the threads of the loop, so it needs one of its own.
+    thread = ThreadPoolExecutor(1)
+    try:
+        return Known(await loop.run_in_executor(thread, report))
     except (OSError, ValueError) as error:
         return why_not(error)
-    return Known(report)
+    finally:
+        deadline = 0.0  # after a cancellation, the next read fails
+        thread.shutdown(wait=False)
 
 
 def why_not(error: Exception) -> Unknown:
