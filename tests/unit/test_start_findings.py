@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -232,6 +234,15 @@ async def test_a_pipe_in_place_of_the_log_or_the_database_is_not_read(tmp_path: 
         os.mkfifo(tmp_path / name)
     found = await examined(tmp_path, LogSource(file=f"{tmp_path}/log"))
     assert isinstance(found.log, Unknown) and isinstance(found.data, Known)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc/locks")
+async def test_a_member_runs_while_a_process_has_locked_its_database(tmp_path: Path) -> None:
+    (tmp_path / "a b'c/member/snap").mkdir(parents=True)
+    with (tmp_path / "a b'c/member/snap/db").open("wb") as database:
+        assert (await examined(tmp_path, LogSource())).runs is False
+        fcntl.flock(database, fcntl.LOCK_EX)
+        assert (await examined(tmp_path, LogSource())).runs is True
 
 
 def write_wal(folder: Path, first: int, *records: tuple[int, int, int], sequence: int = 0) -> None:

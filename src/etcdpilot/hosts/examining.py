@@ -55,7 +55,13 @@ for each in "$data" "$data/member" "$data/member/snap" "$wal" "$data"/member/sna
     [ ! -e "$each" ] || printf '%s\0' "$each"
 done | xargs -0 -r stat -L --printf 'file\0%s %u %f %Z %U %n\0' -- 2>/dev/null
 if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
-    grep -q "FLOCK .*:$inode " /proc/locks 2>/dev/null && say locked yes
+    # A file of another file system may have the same inode.
+    for pid in $(sed -n "s/^[0-9]*: FLOCK .* \([0-9]*\) [0-9a-f:]*:$inode .*/\1/p" /proc/locks 2>/dev/null); do
+        [ -r "/proc/$pid/fd" ] || say locked yes
+        for open in "/proc/$pid/fd"/*; do
+            [ "$open" -ef "$data/member/snap/db" ] && say locked yes && break
+        done
+    done
 fi
 [ -z "$user" ] || say uid "$(id -u -- "$user" 2>/dev/null)"
 sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
