@@ -78,6 +78,7 @@ from tests.unit.doctor_evidence import (
     on_host,
     slow,
 )
+from tests.unit.start_evidence import FAILED_STARTS
 
 RESTART = RestartMember("m2", "its options changed")
 ALL_DEAD = tuple(dead(number, entry=None) for number in (1, 2, 3))
@@ -123,6 +124,7 @@ WITHOUT_SAN = Finding("TLS-003", Severity.ERROR, "m3", "No SAN.", "", "Add it.",
 
 # For each fault: the evidence, and the code and the place of the finding that must come first.
 FAULTS: dict[str, Fault] = {
+    **FAILED_STARTS,
     "a member was killed": (
         cluster_evidence(dead(2)),
         "CLU-004",

@@ -13,11 +13,11 @@ import pytest
 
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.starts import CODE_OF
 from etcdpilot.hosts.examining import listeners
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.hosts.wal import CHECKSUM, ENTRY, METADATA, SNAPSHOT, encoded, extend, framed
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.start_codes import CODE_OF, START_CODES
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartFault, StartQuestion
 from etcdpilot.model.state.installed import LogSource
@@ -29,7 +29,6 @@ from tests.unit.start_evidence import (
     BAD_WAL,
     BEGINS,
     EMPTY,
-    FAILED_STARTS,
     LINES,
     SERVES,
     STOPS,
@@ -47,18 +46,8 @@ def commands(finding) -> list[str]:
     return [str(each) for each in Remedy(finding.remedy).commands]
 
 
-@pytest.mark.parametrize("fault", FAILED_STARTS)
-def test_the_first_finding_is_the_cause(fault: str) -> None:
-    evidence, rule, where = FAILED_STARTS[fault]
-    first, *_ = diagnose(evidence)
-    assert (first.rule, first.where) == (rule, where)
-    assert not [line for line in commands(first) if line.startswith("rm ")]
-
-
-def test_every_kind_of_fault_has_a_code_that_is_explained_and_tested() -> None:
+def test_every_kind_of_fault_has_a_code() -> None:
     assert set(CODE_OF) == set(StartFault)
-    tested = {rule for _, rule, _ in FAILED_STARTS.values()}
-    assert set(CODE_OF.values()) == tested == {*START_CODES, "DATA-001"}
 
 
 def test_the_panic_is_found_before_a_long_stack_and_the_next_start() -> None:

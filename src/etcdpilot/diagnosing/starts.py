@@ -18,7 +18,6 @@ from etcdpilot.diagnosing.data_remedies import (
 )
 from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members, is_full
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.codes.start_codes import CODE_OF
 from etcdpilot.model.etcd.etcd_options import nearest, option
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
@@ -28,6 +27,29 @@ from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
 
 DOWN, NO_ANSWER = "CLU-004", "CLU-022"
+CODE_OF = {
+    StartFault.LOST_DATA: "DATA-001",
+    StartFault.DATABASE: "DATA-016",
+    StartFault.WAL: "DATA-017",
+    StartFault.SNAPSHOT: "DATA-017",
+    StartFault.FOREIGN_DATA: "DATA-018",
+    StartFault.RELEASE: "DATA-019",
+    StartFault.PERMISSION: "DATA-020",
+    StartFault.DISK_FULL: "DATA-021",
+    StartFault.DISK_FAILS: "DATA-021",
+    StartFault.REMOVED: "CLU-031",
+    StartFault.NOT_ADDED: "CLU-032",
+    StartFault.MEMBER_LIST: "CLU-032",
+    StartFault.OTHER_CLUSTER: "CLU-033",
+    StartFault.PORT: "CLU-034",
+    StartFault.LOCKED: "CLU-034",
+    StartFault.OPTION: "CLU-035",
+    StartFault.CERTIFICATE: "CLU-036",
+    StartFault.SERVICE: "CLU-037",
+    StartFault.KILLED: "CLU-037",
+    StartFault.OTHER: "CLU-037",
+    StartFault.UNKNOWN: "CLU-038",
+}
 # These would advise to start a member that cannot start.
 OF_MEMBER = (DOWN, "CLU-006", "CLU-007", "CLU-026", "HOST-003")
 OF_CLUSTER = ("CLU-003", NO_ANSWER)

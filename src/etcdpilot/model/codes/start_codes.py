@@ -4,31 +4,7 @@ from __future__ import annotations
 
 from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
-from etcdpilot.model.reports.starts import StartFault
 
-CODE_OF = {
-    StartFault.LOST_DATA: "DATA-001",
-    StartFault.DATABASE: "DATA-016",
-    StartFault.WAL: "DATA-017",
-    StartFault.SNAPSHOT: "DATA-017",
-    StartFault.FOREIGN_DATA: "DATA-018",
-    StartFault.RELEASE: "DATA-019",
-    StartFault.PERMISSION: "DATA-020",
-    StartFault.DISK_FULL: "DATA-021",
-    StartFault.DISK_FAILS: "DATA-021",
-    StartFault.REMOVED: "CLU-031",
-    StartFault.NOT_ADDED: "CLU-032",
-    StartFault.MEMBER_LIST: "CLU-032",
-    StartFault.OTHER_CLUSTER: "CLU-033",
-    StartFault.PORT: "CLU-034",
-    StartFault.LOCKED: "CLU-034",
-    StartFault.OPTION: "CLU-035",
-    StartFault.CERTIFICATE: "CLU-036",
-    StartFault.SERVICE: "CLU-037",
-    StartFault.KILLED: "CLU-037",
-    StartFault.OTHER: "CLU-037",
-    StartFault.UNKNOWN: "CLU-038",
-}
 IS_DOWN = "The member stays down, so the cluster tolerates one failure less."
 BY_QUORUM = (
     "If the other members have a quorum: "
