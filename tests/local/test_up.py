@@ -301,9 +301,11 @@ def completes_handshake(port: int, pair: tuple[Path, Path] | None) -> bool:
         return False
 
 
-def test_a_change_with_a_cached_cluster_file_does_not_import_its_parser(folder: Folder):
+def test_apply_and_doctor_do_not_import_the_parser_of_a_cached_cluster_file(folder: Folder):
     folder.run("up", "--members", "1")
     command = folder.begin("apply", "--yes", PYTHONPROFILEIMPORTTIME="1")
     _, imported = command.communicate()
     assert command.returncode == 0
     assert "etcdpilot.workflows.execute" in imported and "pydantic" not in imported
+    _, imported = folder.begin("doctor", PYTHONPROFILEIMPORTTIME="1").communicate()
+    assert "etcdpilot.diagnosing.rules" in imported and "pydantic" not in imported

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from etcdpilot.hosts.write import UNITS
+from etcdpilot.libs.values import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,10 +10,10 @@ import asyncio
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 
 from etcdpilot.hosts.programs import OF_ROOT
 from etcdpilot.hosts.write import GO_TO
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import Enum, auto
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.reports.starts import StartFault
 

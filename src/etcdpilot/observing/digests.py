@@ -11,12 +11,12 @@ import math
 import struct
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.errors import Compacted, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.paging import Pager
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
 from etcdpilot.model.etcd.comparison import (

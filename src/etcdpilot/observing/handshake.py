@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -16,6 +15,7 @@ from urllib.parse import urlsplit
 from etcdpilot.etcd.dialing import certified_name
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs import pem
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.certificates import CLIENT_AUTH, CertificateFacts

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.errors import SpecError

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.dialing import certified_name
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.certificates import (

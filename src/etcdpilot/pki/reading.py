@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import TypeVar
 
 from cryptography import x509
@@ -12,6 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, rsa
 
 from etcdpilot.libs.pem import PemError, certificate_blocks
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts, KeyKind
 from etcdpilot.model.state.locks import printable

@@ -4,8 +4,9 @@ of them."""
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.consumers import Program

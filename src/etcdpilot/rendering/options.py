@@ -6,9 +6,9 @@ same value.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Literal
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.cluster import (
     ClusterSpec,
     Discovery,

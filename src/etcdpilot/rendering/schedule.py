@@ -4,9 +4,10 @@ hosts."""
 from __future__ import annotations
 
 import shlex
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import timedelta
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.backups import OnMembers, interval_of
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import Files, FileSpec, Text

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import operator, remember, remember_identity

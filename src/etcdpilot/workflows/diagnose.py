@@ -155,13 +155,13 @@ def is_denied(status: Known[MemberStatus] | Unknown) -> bool:
 def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
     """Free bytes on the disks of members that run on this machine, as far as they tell where their
     data is."""
-    from etcdpilot.hosts.local import free_bytes
+    from shutil import disk_usage
 
     for member in here:
         if isinstance(member.arguments, Known):
             data = Path(command_line_options(member.arguments.value).get("data-dir", "/nowhere"))
             if data.is_dir():
-                yield member.name, free_bytes(data)
+                yield member.name, disk_usage(data).free
 
 
 async def room_on_hosts(installed: Iterable[InstalledMember]) -> tuple[tuple[str, int], ...]:
@@ -311,12 +311,12 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot.planning.commands.apply import plan as apply_plan
     from etcdpilot.planning.commands.open_operations import operation_refusals
     from etcdpilot.planning.converge.building import hardware_shortcomings
+    from etcdpilot.releases.local_binaries import has_own_directory
     from etcdpilot.state.journal import entries
     from etcdpilot.state.restores import begun
     from etcdpilot.state.runs import runs
     from etcdpilot.workflows.status import known_backups
     from etcdpilot.workflows.unfinished import binding_operations
-    from etcdpilot.workflows.upgrade import has_own_directory
 
     last = next(reversed([*entries(context.state)]), None)
     unfinished = last.step if last is not None and last.event == "started" else ""

@@ -18,7 +18,7 @@ from etcdpilot.model.etcd.v2_api import ENABLE_V2, loses_v2
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory, Package, Wheel
 from etcdpilot.planning.checks.versions import releases_on_the_way
-from etcdpilot.releases.local_binaries import HERE, is_own_choice
+from etcdpilot.releases.local_binaries import HERE, has_own_directory
 from etcdpilot.workflows.execute import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.opening import ClusterContext
 
@@ -112,13 +112,6 @@ def finds_releases(wanted: ClusterSpec) -> bool:
             return "{version}" in url
         case _:
             return not has_own_directory(wanted)
-
-
-def has_own_directory(wanted: ClusterSpec) -> bool:
-    """Whether a user has named the directory with etcd's programs, and has to name the next one."""
-    if not isinstance(wanted.source, Directory):
-        return False
-    return not wanted.abilities.runs_binaries_in_place or is_own_choice(Path(wanted.source.path))
 
 
 def seen_from(folder: str, directory: str) -> str:

@@ -7,9 +7,10 @@ steps and on the state of the cluster belongs in `CHECKS`, so that no planner ca
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Literal
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.upgrade_first import workable

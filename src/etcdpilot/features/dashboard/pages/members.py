@@ -20,7 +20,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.units import milliseconds, size
-from etcdpilot.workflows.upgrade import has_own_directory
+from etcdpilot.releases.local_binaries import has_own_directory
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
