@@ -148,6 +148,22 @@ def test_k3s_with_sqlite_has_no_etcd(found_in):
     assert found_in(unit | {"/var/lib/rancher/k3s/server/db/state.db": ""}) == ()
 
 
+@pytest.mark.parametrize(("flags", "hidden"), [("", []), (" --cluster-init", [True])])
+def test_a_user_who_cannot_read_the_data_of_k3s_is_told_of_an_etcd_only_if_it_has_one(
+    tmp_path, flags, hidden
+):
+    class AsUser(LocalMachine):
+        def read(self, path):
+            if path.startswith("/var/lib/rancher/k3s"):
+                raise PermissionError
+            return super().read(path)
+
+    unit = tmp_path / "etc/systemd/system/k3s.service"
+    unit.parent.mkdir(parents=True)
+    unit.write_text(service(f"/usr/local/bin/k3s server{flags}"))
+    assert [each.is_hidden for each in find_etcds(AsUser(str(tmp_path)))] == hidden
+
+
 def test_rke2_is_found_below_the_data_directory_of_its_last_configuration_file(found_in):
     (etcd,) = found_in(
         {

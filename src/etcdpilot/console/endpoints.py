@@ -24,7 +24,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import HostsAsked, Selection
-from etcdpilot.model.sentences import clean
+from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.workflows.selected import SelectedCluster
 
@@ -235,7 +235,8 @@ def on_hosts(external: ExternalCluster) -> ExternalCluster:
     if ON_HOSTS not in ctx.meta:
         found = ctx.with_resource(through_hosts(external.hosts, external.endpoints))
         ctx.meta[ON_HOSTS] = found
-        places = ", ".join(f"{each.machine.name} ({each.where})" for each in found.installed)
+        hosts = listed(tuple(dict.fromkeys(each.machine.name for each in found.installed)))
+        places = f"{hosts} ({', '.join(dict.fromkeys(each.where for each in found.installed))})"
         own = found.credentials
         is_used = own is not None and own.certificate and not external.cert
         with_pair = f", with {own.certificate_file}" if own and is_used else ""

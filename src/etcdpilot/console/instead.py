@@ -76,7 +76,12 @@ def name_own_etcd(missing: SpecError, command_path: str) -> None:
         f"{manager.name} manages the etcd of this machine ({found[0].where}). "
         f"{mention(command)} is for clusters that etcdpilot manages."
     )
-    adoption = Remedy("Or let etcdpilot manage it:", Command("adopt HOST… > cluster.yaml"))
+    adoption = Remedy(
+        "Or let etcdpilot manage it:",
+        Command("adopt HOST… > cluster.yaml"),
+        "To create another cluster on this machine:",
+        Command("up"),
+    )
     missing.advice = Remedy(
         instead_of(command, manager, has_file=False),
         adoption if manager.can_be_adopted else "",

@@ -263,7 +263,7 @@ def of_rancher(
     try:
         text = text_of(machine, path)
     except OSError as error:
-        if unit and isinstance(error, PermissionError):
+        if unit and isinstance(error, PermissionError) and may_have_etcd(machine, manager, flags):
             yield hidden(machine, f"{unit}.service", manager, log)
         return
     from etcdpilot.rendering.running import configured_options
@@ -271,6 +271,13 @@ def of_rancher(
     options = configured_options(text)
     if "listen-client-urls" in options:
         yield InstalledMember(path, options, manager, log, machine)
+
+
+def may_have_etcd(machine: MachineAccess, manager: K3s, flags: Mapping[str, str]) -> bool:
+    """For a user who cannot read its data. k3s uses SQLite unless it forms or joins a cluster."""
+    config = text_or_nothing(machine, f"/etc/rancher/{manager.program}/config.yaml")
+    is_configured = re.search("^(cluster-init|server):", config, re.MULTILINE)
+    return manager.has_pod or bool(is_configured or flags.keys() & {"cluster-init", "server"})
 
 
 def configured_data(machine: MachineAccess, program: str, flags: Mapping[str, str]) -> str:

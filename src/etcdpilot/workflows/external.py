@@ -14,7 +14,6 @@ from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
-from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.external import FoundCluster, find_cluster
 from etcdpilot.observing.own_machine import find_own_etcds, members_at
 
@@ -40,12 +39,7 @@ def config_of(access: ClientAccess, password: str = "") -> ClientConfig:
         )
     config = ClientConfig(access.endpoints, credentials, access.user or None, password)
     endpoints = [Endpoint.parse(url) for url in config.urls.values()]
-    return replace(config, installed=members_at(endpoints, find_own_etcds()))
-
-
-def installed_for(config: ClientConfig) -> tuple[InstalledMember, ...]:
-    """The members whose machines can be read."""
-    return config.installed
+    return replace(config, installed=members_at(endpoints, find_own_etcds() if endpoints else ()))
 
 
 def read_pem(path: str, *, is_key: bool = False) -> bytes:
