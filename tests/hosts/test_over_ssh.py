@@ -104,6 +104,21 @@ def test_a_user_with_sudo_reaches_an_etcd_on_the_loopback_address(three_hosts, t
     wait_until_healthy(site, [host])
 
 
+def test_a_machine_that_dies_without_closing_its_connections_does_not_count(three_hosts, tmp_path):
+    hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
+    build(hosts, ETCDADM, ETCD[NEW])
+    wait_until_healthy(site, hosts)
+    *others, dead = hosts
+    dead.unplug()
+    try:
+        asked = ("status", *selecting(others))
+        until(lambda: "2 of 3 voters answer" in site.run(*asked, code=1).stdout, 60)
+        first = problems_over_ssh(site, others)[0]
+        assert (first["rule"], first["where"]) == ("CLU-004", "etcd-3")
+    finally:
+        dead.replug()
+
+
 def test_a_dead_node_of_kubeadm_is_removed_and_joins_through_kubeadm(three_hosts, tmp_path):
     hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
     build(hosts, KUBEADM, ETCD[NEW])

@@ -36,6 +36,7 @@ from etcdpilot.observing.digests import AnsweringMember, digests_of
 from etcdpilot.observing.entrances import owners_of, way_to
 from etcdpilot.observing.external import names_of
 from etcdpilot.observing.handshake import HandshakeTarget, shake_hands
+from etcdpilot.observing.heartbeats import with_heartbeats
 from etcdpilot.observing.members import (
     ANSWER_SECONDS,
     DECIDING_SECONDS,
@@ -167,6 +168,7 @@ async def look_within(
             *(addresses_of(x, own_way(x, ways), context, knock, within) for x in members)
         ),
     )
+    members = await with_heartbeats(members, ways, connection)
     members = await with_peer_listeners(members, ways, connection)
     members = [with_connections(member, own_way(member, ways)) for member in members]
     return ClusterEvidence(

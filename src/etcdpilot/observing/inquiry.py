@@ -28,6 +28,7 @@ from etcdpilot.observing.members import (
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
+    from etcdpilot.etcd.endpoints import Endpoint
     from etcdpilot.model.etcd.answers import MemberEntry
     from etcdpilot.model.reports.evidence import MemberMetrics
     from etcdpilot.model.spec.cluster import Roster
@@ -67,7 +68,15 @@ async def inquire(
             )
         ),
     )
-    ours = [each for each in metrics if is_of(each, entries.values())]
+    from etcdpilot.observing.heartbeats import unheard
+
+    suspects = [
+        as_hex(x.id)
+        for x, at in zip(silent.values(), ports, strict=True)
+        if not at.peer_port.accepts
+    ]
+    dead = await unheard(suspects, dict(metrics), connection)
+    ours = [each.disconnected_from(dead) for _, each in metrics if is_of(each, entries.values())]
     answering = tuple(signs.values())
     for (name, entry), found in zip(silent.items(), ports, strict=True):
         signs[name] = with_reports(found, entry.id, ours, answering)
@@ -93,7 +102,7 @@ async def all_metrics(
     connection: ClusterConnection,
     observed: EtcdObservation,
     entrances: Sequence[Entrance],
-) -> list[MemberMetrics]:
+) -> list[tuple[Endpoint, MemberMetrics]]:
     """From every endpoint that has not let this client wait. They need no login."""
     from etcdpilot.observing.pages import metrics_at
 
@@ -105,14 +114,9 @@ async def all_metrics(
         and not isinstance(status, OfFormerCluster)
     ]
     within = ANSWER_SECONDS + CROSSINGS * connection.distance
-    pages = await asyncio.gather(
-        *(
-            metrics_at(connection.endpoints[name], connection, within)
-            for name in awake
-            for _ in range(shared.get(name, 1))
-        )
-    )
-    return [each.value for each in pages if isinstance(each, Known)]
+    ways = [connection.endpoints[name] for name in awake for _ in range(shared.get(name, 1))]
+    pages = await asyncio.gather(*(metrics_at(way, connection, within) for way in ways))
+    return [(way, x.value) for way, x in zip(ways, pages, strict=True) if isinstance(x, Known)]
 
 
 async def at_ports(

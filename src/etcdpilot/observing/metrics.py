@@ -97,6 +97,11 @@ def read_metrics(body: str) -> MemberMetrics:
         version=only_label(series["etcd_server_version"], "server_version", RELEASE),
         has_leader=values[HAS_LEADER] > 0 if HAS_LEADER in values else None,
         raft_index=whole(values, "etcd_server_proposals_committed_total"),
+        is_leader=values.get("etcd_server_is_leader", 0) > 0,
+        received=tuple(
+            (label(labels, "From"), int(value))
+            for labels, value in series["etcd_network_peer_received_bytes_total"].items()
+        ),
         compacted_revision=whole(values, "etcd_debugging_mvcc_compact_revision"),
         keys=whole(values, "etcd_debugging_mvcc_keys_total"),
         watchers=whole(values, "etcd_debugging_mvcc_watcher_total"),
@@ -134,6 +139,8 @@ WANTED = (
     "etcd_disk_backend_commit_duration_seconds_",
     "etcd_network_peer_round_trip_time_seconds_bucket",
     "etcd_network_active_peers",
+    "etcd_network_peer_received_bytes_total",
+    "etcd_server_is_leader",
     "etcd_server_leader_changes_seen_total",
     "etcd_server_heartbeat_send_failures_total",
     "etcd_server_proposals_pending",

@@ -17,7 +17,7 @@ from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.standing import Port, Signs
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
     from datetime import datetime
 
     from etcdpilot.model.etcd.answers import Alarm, MemberEntry, MemberStatus
@@ -110,6 +110,17 @@ class MemberMetrics:
     version: str = ""
     has_leader: bool | None = None
     raft_index: int | None = None
+    is_leader: bool = False
+    received: tuple[tuple[str, int], ...] = ()  # bytes of raft messages, by hex ID of their sender
+
+    def continues_to_lead(self, before: MemberMetrics) -> bool:
+        return self.is_leader and (self.member_id, self.started) == (
+            before.member_id,
+            before.started,
+        )
+
+    def disconnected_from(self, ids: Collection[str]) -> MemberMetrics:
+        return replace(self, connected=tuple((x, on and x not in ids) for x, on in self.connected))
 
     @property
     def has_watch_backlog(self) -> bool:
