@@ -205,6 +205,8 @@ def said_during_restore(words, command, monkeypatch):
     async def carry_out(*_, **__):
         said.append(shown(command))
 
+    # First, so that this module does not keep the replacement when it is imported.
+    monkeypatch.setattr("etcdpilot.workflows.restore.execute", carry_out)
     monkeypatch.setattr("etcdpilot.workflows.execute.execute", carry_out)
     result = CliRunner().invoke(main, ["restore", *words])
     assert result.exit_code == 0, result.exception
