@@ -83,10 +83,7 @@ class Cluster(Folder):
         return self.run("member", "add", f"etcd-{number}", *ports, "--yes", *more, code=code)
 
     def rows(self) -> dict[str, dict[str, Any]]:
-        return {
-            row["name"]: row
-            for row in self.run("status", "-o", "json", code=None).document["members"]
-        }
+        return {row["name"]: row for row in self.run("member", "list", "-o", "json").document}
 
     def states(self) -> dict[str, str]:
         return {name: row["state"] for name, row in self.rows().items()}

@@ -17,6 +17,7 @@ from tests.simulation import advice, company
 from tests.simulation.actions import fault, lose_state
 from tests.simulation.terminal import KILLED, Command
 from tests.simulation.test_expiring_certificates import wait
+from tests.simulation.test_way_to_http import begin_change
 from tests.simulation.variants import PATRONI_HOST
 from tests.simulation.world.patroni import PatroniHost
 
@@ -75,6 +76,7 @@ WITH_HOSTS = {
     "all members are stopped": faults("stop", "stop", "stop"),
     "all hosts are lost": faults("lose", "lose", "lose"),
     "a restore was interrupted": killed("restore latest", "configure"),
+    "a change to http was interrupted": lambda user: begin_change(user, 1),
     "a destruction was interrupted": killed("destroy --yes-i-mean prod", "stop"),
     "two members have not joined since a recovery": recovered,
     "old members are back after a recovery": returned,
@@ -154,12 +156,26 @@ def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case):
     assert advice.suggestions(problems)[:1] == advice.suggestions(first["remedy"])[:1]
 
 
+@pytest.mark.parametrize("case", OF_MEMBERS)
+def test_doctor_deep_fails_whenever_health_does(begin, case):
+    user = begin()
+    OF_MEMBERS[case](user)
+    assert user.type("health").code == user.type("doctor --deep").code == 1
+
+
 @pytest.mark.parametrize("variant", [{}, {"origin": "adopted"}, EXTERNAL], ids=str)
 def test_all_are_content_with_a_healthy_cluster(begin, variant):
     user = begin(**variant)
     for command in ("status", "doctor", "doctor --deep", "upkeep run --only doctor"):
         assert user.type(command).code == 0, user.transcript[-1]
     assert on_the_dashboard(user)[0] != "bad"
+
+
+@pytest.mark.parametrize("restarts", [0, 1, 2])
+def test_members_that_still_use_the_other_scheme_work(begin, restarts):
+    user = begin()
+    begin_change(user, restarts)
+    assert "3 of 3 voters answer" in user.type("doctor").text, user.transcript[-1]
 
 
 def test_status_logs_in_to_no_consumer_that_upkeep_has_checked_today(begin, monkeypatch):

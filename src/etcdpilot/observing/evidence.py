@@ -46,6 +46,7 @@ from etcdpilot.observing.members import (
     member_list,
     own_status,
     read_a_key,
+    redetect_schemes,
     statuses_of,
     time_to_answer,
     unanswered,
@@ -85,14 +86,27 @@ async def look_at_members(
 
     Without a roster, members are called as they call themselves. `effort`: for comparing data.
     """
-    await connection.listening()  # tells how far they are
+    listening = await connection.listening()  # tells how far they are
     within = time_to_answer(connection, ANSWER_SECONDS)
+    # While a cluster changes between http and https, a member may use either.
+    changing = {x for x in connection.maybe_plain & listening if connection.endpoints[x].secure}
+    await redetect_schemes(connection, changing, within)
     found = await look_within(connection, roster, within, effort=effort)
+    if roster is not None and await redetect_schemes(
+        connection, with_tls(found, connection), within
+    ):
+        found = await look_within(connection, roster, within, effort=effort)
     unexplained = (each for each in found.members if not says_no_leader(each))
     if isinstance(found.entries, Unknown) and any(map(hangs, unexplained)):
         # The ports accept connections, but no member answers. This machine may be overloaded.
         return await look_within(connection, roster, LONGEST_SECONDS, effort=effort)
     return found
+
+
+def with_tls(found: ClusterEvidence, connection: ClusterConnection) -> set[str]:
+    """Members that were asked over http, but use TLS."""
+    met = {each.name: each.handshake.outcome for each in found.members if each.handshake}
+    return {name for name in connection.endpoints if met.get(name) is HandshakeOutcome.SPEAKS_TLS}
 
 
 def says_no_leader(member: MemberEvidence) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.dialing import DETOURS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence
@@ -121,7 +122,7 @@ def with_connections(member: MemberEvidence, way: Endpoint | None) -> MemberEvid
     from etcdpilot.observing.consumers import is_here
     from etcdpilot.observing.sockets import connections_at
 
-    if not is_here(way.host):
+    if DETOURS or not is_here(way.host):  # with --host, even 127.0.0.1 is another machine
         return member
     return replace(member, connections=connections_at(way.host, way.port))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -45,7 +45,21 @@ class Journal:
 
 def entries(state: StateFolder) -> Iterator[JournalEntry]:
     """Everything in a journal, oldest first."""
-    for line in (state.read(JOURNAL) or b"").decode(errors="replace").splitlines():
+    return entries_in(lines_of(state))
+
+
+def unfinished_step(state: StateFolder) -> str:
+    """The step that was begun last, unless it has ended."""
+    last = next(entries_in(reversed(lines_of(state))), None)
+    return last.step if last is not None and last.event == "started" else ""
+
+
+def lines_of(state: StateFolder) -> list[str]:
+    return (state.read(JOURNAL) or b"").decode(errors="replace").splitlines()
+
+
+def entries_in(lines: Iterable[str]) -> Iterator[JournalEntry]:
+    for line in lines:
         try:
             yield JournalEntry(**json.loads(line))
         except (ValueError, TypeError):

@@ -312,14 +312,13 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     from etcdpilot.planning.commands.open_operations import operation_refusals
     from etcdpilot.planning.converge.building import hardware_shortcomings
     from etcdpilot.releases.local_binaries import has_own_directory
-    from etcdpilot.state.journal import entries
+    from etcdpilot.state.journal import unfinished_step
     from etcdpilot.state.restores import begun
     from etcdpilot.state.runs import runs
     from etcdpilot.workflows.status import known_backups
     from etcdpilot.workflows.unfinished import binding_operations
 
-    last = next(reversed([*entries(context.state)]), None)
-    unfinished = last.step if last is not None and last.event == "started" else ""
+    unfinished = unfinished_step(context.state)
     run = next(runs(context.state.root, 1), None)
     is_changing = run is not None and run.running
     restore = begun(context.state)

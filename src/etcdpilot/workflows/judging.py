@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.state.standing import Port, Standing
+from etcdpilot.state.journal import unfinished_step
 from etcdpilot.workflows import status_certificates
 from etcdpilot.workflows.status import (
     status_of_cluster,
@@ -33,7 +34,8 @@ Meanwhile = Callable[["Status"], None]
 async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Status:
     status = await status_of_cluster(context, with_hosts=True)
     work = unfinished_work(context.state.root)
-    if not (work.destruction or work.restore or gives_cause(status)):
+    is_interrupted = not status.is_missing and unfinished_step(context.state)
+    if not (work.destruction or work.restore or is_interrupted or gives_cause(status)):
         status, is_due = await status_certificates.of_cluster(status, context)
         if not is_due:
             return status
