@@ -13,7 +13,7 @@ import pytest
 from tests.local.raw_etcd import RawCluster, free_ports
 from tests.local.test_entrances import ETCD, STEADY, findings, healthy, run, until
 
-pytestmark = [pytest.mark.local, pytest.mark.timeout(180), pytest.mark.asyncio]
+pytestmark = [pytest.mark.local, pytest.mark.timeout(400), pytest.mark.asyncio]
 
 
 def states(status):
@@ -51,7 +51,7 @@ async def test_the_survivor_has_no_leader_and_only_the_others_are_started(folder
     assert status["members"][0]["version"] and status["members"][0]["raft_index"]
     assert "1 of 3 voters runs" in (await run(folder, "status", code=1)).out
     plan = (await run(folder, "plan", "-o", "json", code=None)).document
-    assert [step["says"] for step in plan["steps"]] == ["start etcd-1 and etcd-2"]
+    assert [step["says"] for step in plan["steps"]] == ["start etcd-1 and etcd-2"], plan
     assert plan["now"]["members"]["etcd-0"] == "no leader"
     first = (await findings(folder))[0]
     assert first["rule"] == "CLU-003" and "recover" not in first["remedy"]

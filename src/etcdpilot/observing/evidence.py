@@ -139,9 +139,10 @@ async def look_within(
             return replace(member, status=denial(member.status.why, connection))
         return member
 
+    asking = asyncio.gather(*(ask(name, way) for name, way in connection.endpoints.items()))
     given, entries, alarms = await asyncio.gather(
-        asyncio.gather(*(ask(name, endpoint) for name, endpoint in connection.endpoints.items())),
-        member_list(connection, within),
+        asking,
+        list_unless_nobody_answers(asking, connection, within),
         asked(lambda: client.maintenance.alarms(timeout=within)),
     )
     entrances = await entrances_among(given, entries, connection, roster)
@@ -197,6 +198,22 @@ async def look_within(
         entrances=entrances,
         returned=tuple(answer.member(name) for name, answer in returned.items()),
     )
+
+
+async def list_unless_nobody_answers(
+    asking: Awaitable[Sequence[MemberEvidence]], connection: ClusterConnection, within: float
+) -> Known[tuple[MemberEntry, ...]] | Unknown:
+    """With a password, the request tries to log in at one endpoint after the other. That is not
+    waited for if each has just let a login of its own fail."""
+    if not connection.user:
+        return await member_list(connection, within)
+    listing = asyncio.ensure_future(member_list(connection, within))
+    try:
+        if any(each.answers or each.denied for each in await asking) or listing.done():
+            return await listing
+        return Unknown("no member answers")
+    finally:
+        listing.cancel()
 
 
 def own_way(member: MemberEvidence, ways: Ways) -> Endpoint | None:
