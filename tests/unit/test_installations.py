@@ -22,6 +22,7 @@ from etcdpilot.model.spec.managers import PLAIN, K0s, K3s, Kubeadm, Rke2, manage
 from etcdpilot.observing.installations import MENTIONS, find_etcds
 from etcdpilot.observing.own_machine import client_url, endpoints_of
 from etcdpilot.observing.routes import distinct_url, routes_to
+from etcdpilot.workflows.over_ssh import machines_of
 from tests.unit.test_own_machine import KUBEADM
 from tests.unit.test_suggested_commands import problem
 
@@ -84,6 +85,11 @@ def test_a_unit_is_read_with_its_drop_ins_and_files_as_editors_save_them(found_i
         "http://127.0.0.1:4001",
         "systemctl start kv",
     )
+
+
+def test_hosts_behind_one_address_are_told_apart_by_their_ports():
+    logins = [SshLogin("gate", port=2201), SshLogin("gate", port=2202), SshLogin("node")]
+    assert [each.name for each in machines_of(logins, None)] == ["gate:2201", "gate:2202", "node"]
 
 
 def test_a_unit_with_two_names_is_one_member_and_a_masked_one_is_none(found_in, tmp_path):

@@ -23,13 +23,16 @@ from etcdpilot.model.reports.starts import StartFault, StartQuestion
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.failed_starts import examine
 from etcdpilot.observing.log_endings import log_report, plain_lines
-from tests.unit.doctor_evidence import cluster_evidence
+from etcdpilot.observing.own_machine import find_own_etcds
+from etcdpilot.workflows.failed_starts import question_about
+from tests.unit.doctor_evidence import cluster_evidence, dead
 from tests.unit.start_evidence import (
     BAD_DATABASE,
     BAD_WAL,
     BEGINS,
     EMPTY,
     LINES,
+    OF_ROOT,
     SERVES,
     STOPS,
     all_down,
@@ -101,6 +104,39 @@ def test_a_member_that_works_is_reported_only_if_it_keeps_ending() -> None:
 
     assert rules(PANIC, BEGINS, PANIC) == []
     assert rules(SERVES, PANIC, BEGINS, SERVES, PANIC) == ["DATA-016"]
+
+
+def test_a_member_that_keeps_ending_is_replaced_only_if_the_others_have_a_quorum() -> None:
+    def advised(evidence) -> list[str]:
+        lines = (SERVES, PANIC, BEGINS) * 2
+        found = diagnose(replace(evidence, starts=(seen(2, *lines, SERVES, runs=True),)))
+        return commands(next(each for each in found if each.rule == "DATA-016"))
+
+    three = cluster_evidence()
+    only = replace(three, members=three.members[1:2], entries=Known((three.members[1].entry,)))
+    assert "etcdpilot member replace m2" in advised(three)
+    for evidence in (only, cluster_evidence(dead(3))):
+        assert advised(evidence)[0] == "etcdpilot backup save before-repair.db"
+        assert "etcdpilot member replace m2" not in advised(evidence)
+
+
+def test_a_removed_member_does_not_count_as_a_lost_voter() -> None:
+    damaged, removed = seen(3, data={"damage": BAD_WAL}), seen(4, LINES["CLU-031"])
+    found = diagnose(all_down(seen(1), seen(2), damaged, removed))
+    (finding,) = (each for each in found if each.rule == "DATA-017")
+    assert commands(finding) == ["systemctl start etcd", "etcdpilot doctor"]
+
+
+def test_the_name_of_a_key_is_no_fatal_line() -> None:
+    slow = (
+        """{"level":"warn","msg":"apply request took too long","request":"key:I've been removed"}"""
+    )
+    assert log_report([BEGINS, SERVES, slow]).crash is None
+
+
+def test_a_copy_that_root_has_left_does_not_keep_a_member_from_starting() -> None:
+    copy = replace(OF_ROOT, path=f"{OF_ROOT.path}.bak")
+    assert diagnose(one_down(seen(2, SERVES, STOPS, files=(copy,))))[0].rule == "CLU-004"
 
 
 def test_a_line_does_not_count_if_its_cause_is_gone() -> None:
@@ -203,6 +239,39 @@ async def examined(folder: Path, log: LogSource):
     """No other etcd of this machine has its port."""
     urls = dict.fromkeys(("listen-client-urls", "listen-peer-urls"), "http://127.0.0.1:1")
     return await examine(LocalMachine().run, StartQuestion("m1", urls, str(folder / "a b'c"), log))
+
+
+def asked_about(root: Path, command: str) -> StartQuestion:
+    (root / "etc/systemd/system").mkdir(parents=True)
+    (root / "etc/systemd/system/gone.service").write_text(f"[Service]\nExecStart={command}\n")
+    (root / "typo.yml").write_text("name: a\n data-dir: /srv/a\n")
+    (root / "sample.yml").write_text("name: a\ndata-dir: /srv/a\nwal-dir: ''\n")
+    (etcd,) = find_own_etcds(root)
+    return replace(question_about(etcd), log=LogSource(), data=f"{root}/data")
+
+
+@pytest.mark.parametrize(
+    ("command", "is_known"),
+    [
+        ("/bin/etcd --data-dir /srv/a", True),
+        ("/bin/etcd --name a", True),
+        ("/bin/etcd --config-file /sample.yml", True),
+        ("/bin/etcd --config-file /typo.yml", False),
+        ("/bin/etcd --config-file /missing.yml", False),
+        ("/bin/etcd --name a --data-dir %S/etcd", False),
+        ("/bin/etcd --name a --data-dir ${STATE_DIRECTORY}", False),
+        ("/bin/docker run -v /srv/a:/data image /bin/etcd --data-dir /data", False),
+    ],
+)
+async def test_data_counts_as_lost_only_if_its_place_is_known(
+    tmp_path: Path, command: str, is_known: bool
+) -> None:
+    found = await examine(LocalMachine().run, asked_about(tmp_path, command))
+    assert isinstance(found.data, Known) == is_known
+
+
+def test_an_empty_option_names_no_directory_to_rename(tmp_path: Path) -> None:
+    assert "wal-dir" not in asked_about(tmp_path, "/bin/etcd --config-file /sample.yml").options
 
 
 async def test_the_log_of_the_previous_container_is_read(tmp_path: Path) -> None:

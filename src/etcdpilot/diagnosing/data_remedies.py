@@ -34,6 +34,8 @@ def data_remedy(
     first = MOUNT_FIRST if fault is StartFault.LOST_DATA else ""
     if member.entry and not member.entry.client_urls and not evidence.managed:
         return joining(member, evidence, None)  # its new ID has acknowledged nothing
+    if member.works and not is_spare(member, evidence):
+        return still_needed(member, evidence)
     if member.is_supported:
         return Remedy(first, replacement(member, evidence))
     if can_be_rebuilt(member):
@@ -43,11 +45,45 @@ def data_remedy(
             "Do not start it with this data. Ask the remaining members how it can join again:",
             LOOK_AT_ALL,
         )
-    spoiled = tuple(x for x in failed if x.is_spoiled and not can_be_rebuilt(x))
-    voters = max(voters_of(member, evidence), len(failed))
+    voting = tuple(x for x in failed if evidence.managed or may_vote(x))
+    spoiled = tuple(x for x in voting if x.is_spoiled and not can_be_rebuilt(x))
+    voters = max(voters_of(member, evidence), len(voting))
     if voters - len(spoiled) > voters // 2:
         return Remedy(first, waiting(member, failed, evidence))
     return Remedy(first, last_resort(member, spoiled, voters, evidence))
+
+
+def is_spare(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """Of one that works, and so counts towards the quorum that is seen."""
+    return quorum_of(evidence).tolerance > 0 or not may_vote(member)
+
+
+def may_vote(member: FailedMember) -> bool:
+    if member.entry is not None:
+        return not member.entry.is_learner
+    return not any(each.fault is StartFault.REMOVED for each in member.faults)
+
+
+def still_needed(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+    """It works between its crashes."""
+    save = Remedy(
+        "The cluster has no quorum without it, so keep its data. Take a backup while it runs:",
+        Command("backup save before-repair.db"),
+    )
+    if quorum_of(evidence).voters > 1:
+        return Remedy(
+            save,
+            "Start the members that are down, or add one. Then this says how to replace it: "
+            + LOOK_AGAIN,
+        )
+    return Remedy(
+        save,
+        "Then restore that, or the newest sound backup if it is damaged too. Later writes are lost, so stop the "
+        "clients before you take it.",
+        Command("restore FILE")
+        if evidence.managed
+        else evidence.manager_of(member.asked.name).restoring,
+    )
 
 
 def voters_of(member: FailedMember, evidence: ClusterEvidence) -> int:

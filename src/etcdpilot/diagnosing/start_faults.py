@@ -31,6 +31,7 @@ from etcdpilot.model.units import size
 WAL_FILE = 64 * 10**6  # etcd needs room for one at every start
 LATER = 2.0  # seconds; logs and files have their times in whole ones
 NOT_READ = DataReport()
+OPENED = ("/db", ".snap", ".snap.db", ".wal", ".tmp")  # by etcd; people leave copies beside them
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +74,8 @@ class FailedMember:
     @property
     def foreign_files(self) -> tuple[ListedFile, ...]:
         """Those of its data that its user probably cannot use."""
-        return tuple(each for each in self.seen.files if not is_usable(each, self.seen.uid))
+        own = (x for x in self.seen.files if stat.S_ISDIR(x.mode) or x.path.endswith(OPENED))
+        return tuple(each for each in own if not is_usable(each, self.seen.uid))
 
 
 def is_usable(file: ListedFile, uid: int) -> bool:

@@ -262,7 +262,7 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
 
 
 def correcting(crash: Crash, member: FailedMember) -> str:
-    where = f"{on_host(member)}, in {member.asked.where} or its environment file,"
+    where = f"{on_host(member)}, in {member.asked.where} or a file that it names,"
     if "flag provided but not defined" not in crash.line or not crash.values:
         return f"{where} correct the option that this line names."
     name, known = crash.values[0], option(crash.values[0])

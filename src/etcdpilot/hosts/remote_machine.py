@@ -78,8 +78,8 @@ class RemoteMachine:
 
     is_remote = True
 
-    def __init__(self, login: SshLogin, thread: SshThread, units: str) -> None:
-        self.name, self._thread, self._units = login.host, thread, units
+    def __init__(self, login: SshLogin, thread: SshThread, units: str, name: str = "") -> None:
+        self.name, self._thread, self._units = name or login.host, thread, units
         self.host = SshHost(login.host, login)
         self._files: dict[str, bytes | None] = {}
         self._carrying: set[asyncio.Task[None]] = set()

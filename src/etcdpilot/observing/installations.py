@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
 
 STARTS_ETCD = re.compile(r'/etcd([-.]?v?\d[^/" ]*)?(["\s]|$)')
+IN_CONTAINER = re.compile(r"(\S*/)?(docker|podman|nerdctl|ctr|rkt)\s")
 PROGRAMS = ("etcd", "k3s", "rke2", "k0s")
 MENTIONS = re.compile("/(" + "|".join(PROGRAMS) + ")")
 HOSTNAME = "/proc/sys/kernel/hostname"
@@ -136,7 +137,15 @@ def of_unit(machine: MachineAccess, name: str, unit: str) -> Iterator[InstalledM
             user=setting("User"),
             program=setting("ExecStart").partition(" ")[0],
             directory=directory if directory.startswith("/") else "/",
+            is_data_guessed=not names_its_data(options, setting("ExecStart")),
         )
+
+
+def names_its_data(options: Mapping[str, str], command: str) -> bool:
+    """Not if its options could not be read, if its paths are those of a container, or if only
+    systemd knows a value. A flag whose value is missing counts as `true`."""
+    data = options.get("data-dir", options.get("name", ""))
+    return data not in ("", "true") and "%" not in data and not IN_CONTAINER.match(command)
 
 
 def service_of(units: Mapping[str, str], program: str, role: str) -> tuple[str, dict[str, str]]:
@@ -210,7 +219,9 @@ def without_manifest(machine: MachineAccess) -> Iterator[InstalledMember]:
     state = "cannot be read" if text_or_nothing(machine, MANIFEST) else "is missing"
     why = f"its manifest {MANIFEST} {state}, so the kubelet does not start it"
     manager = kubeadm_of(machine, Kubeadm.LOST)
-    yield InstalledMember(KUBEADM_PKI, options, manager, POD_LOG, machine, obstacle=why)
+    yield InstalledMember(
+        KUBEADM_PKI, options, manager, POD_LOG, machine, obstacle=why, is_data_guessed=True
+    )
 
 
 def certificate_at(machine: MachineAccess, path: str) -> CertificateFacts | None:

@@ -41,6 +41,8 @@ ENDED = re.compile(
 WAITS = re.compile(
     r"ignored.{0,40}cluster ID mismatch|request cluster ID mismatch|db file is flocked|another etcd process is using"
 )
+# These lines quote keys, which any client can choose.
+OF_REQUEST = re.compile(r"took too long|trace\[\d+\]|request stats|failed to apply request")
 DATABASE_FRAME = re.compile(r"(?:go\.etcd\.io|github\.com/coreos)/bbolt[./]")
 FRAMES = 30  # lines after a panic that belong to the goroutine that has raised it
 
@@ -106,6 +108,8 @@ def runs_in(lines: list[str]) -> list[EtcdRun]:
     runs, last_fatal = [EtcdRun()], 0
     for number, whole in enumerate(lines):
         line = whole[:LONGEST]
+        if OF_REQUEST.search(line) and not FATAL.match(line):
+            continue
         if begins_run(line, runs[-1], number - last_fatal):
             runs.append(EtcdRun())
         run = runs[-1]

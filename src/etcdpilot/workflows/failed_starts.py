@@ -36,19 +36,21 @@ async def with_installed_starts(
 
 
 def question_about(etcd: InstalledMember) -> StartQuestion:
-    paths = (name for name in etcd.options if name.endswith("-file") or name == "wal-dir")
+    options = {name: value for name, value in etcd.options.items() if value}
+    paths = (name for name in options if name.endswith("-file") or name == "wal-dir")
     outputs = (
         x for x in etcd.urls("log-outputs") if x.startswith("/") and not x.startswith("/dev/")
     )
     return StartQuestion(
         etcd.name,
-        {**etcd.options, **{name: etcd.path(name).rstrip("/") for name in paths}},
+        {**options, **{name: etcd.path(name).rstrip("/") for name in paths}},
         etcd.data.rstrip("/"),
         replace(etcd.log, file=next(outputs, etcd.log.file)),
         host=etcd.machine.name if etcd.machine.is_remote else "",
         user=etcd.user,
         where=etcd.where,
         obstacle=etcd.obstacle,
+        is_data_guessed=etcd.is_data_guessed,
     )
 
 

@@ -68,7 +68,7 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
         for x in read_hosts(asked.hosts)
     ]
     thread = SshThread()
-    machines = [RemoteMachine(login, thread, MENTIONS.pattern) for login in logins]
+    machines = machines_of(logins, thread)
     with ExitStack() as stack:
         stack.callback(close, machines, thread)
         looking = thread.begin(look_at_all(machines))
@@ -87,6 +87,16 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
             installed=members,
             unread_hosts=tuple(unread),
         )
+
+
+def machines_of(logins: Sequence[SshLogin], thread: SshThread) -> list[RemoteMachine]:
+    """Each has a name of its own, also behind a gateway that forwards one port to each."""
+
+    def name(login: SshLogin) -> str:
+        is_shared = sum(each.host == login.host for each in logins) > 1
+        return f"{login.host}:{login.port}" if is_shared else login.host
+
+    return [RemoteMachine(each, thread, MENTIONS.pattern, name(each)) for each in logins]
 
 
 def close(machines: Sequence[RemoteMachine], thread: SshThread) -> None:

@@ -55,6 +55,7 @@ class StartQuestion:
     user: str = ""  # of its service; empty for root
     where: str = ""  # its unit, or the file that has its options
     obstacle: str = ""  # why nothing starts it
+    is_data_guessed: bool = False  # so it proves nothing if `data` is empty
 
     @property
     def wal(self) -> str:

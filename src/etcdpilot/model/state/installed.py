@@ -71,6 +71,7 @@ class InstalledMember:
     user: str = ""  # of its service; empty for root
     program: str = ""  # the first word of its unit's command
     directory: str = "/"  # in which it runs
+    is_data_guessed: bool = False  # its files do not say for certain where its data is
 
     @property
     def name(self) -> str:
