@@ -188,12 +188,11 @@ class Kubeadm(Manager):
 
     @property
     def start(self) -> Command:
-        """Without a restart, a kubelet whose API server hangs takes a minute to see the file."""
+        """A kubelet whose API server hangs takes a minute to see the file. Restarted, it takes two
+        minutes."""
         if self.parked:
             place = Placeholder("MOVED-MANIFEST") if self.parked == self.LOST else self.parked
-            return Command.shell(
-                "mv {} {}/etcd.yaml && systemctl restart {}", place, MANIFESTS, self.unit
-            )
+            return Command.shell("mv {} {}/etcd.yaml", place, MANIFESTS)
         return Command.shell("systemctl start {}", self.unit)
 
     @property
