@@ -113,7 +113,7 @@ class Kubeadm:
         _import(host, ARCHIVE)
         layers = (shell_layer(node_folder()), programs(*sorted(self.etcd.glob("etcd*"))))
         self.load(ContainerImage(f"etcd:{self._etcd_tag}", layers), hosts=[host])
-        _use_api_server(host, self.first)
+        use_api_server(host, self.first)
         install_etcdpilot(host)
 
     def join(self, host: Host) -> None:
@@ -134,7 +134,7 @@ class Kubeadm:
 
     def settle(self, host: Host) -> None:
         """After `kubeadm init` or `join`: let the node use its own API server, and wait for it."""
-        _use_api_server(host, host)
+        use_api_server(host, host)
         host.run("install -D -m 600 /etc/kubernetes/admin.conf /root/.kube/config")
         self.wait_for_api(host)
         self.wait_for(f"wait --for=condition=Ready node/{host.name} --timeout=10s", on=host)
@@ -196,7 +196,8 @@ def _import(host: Host, archive: str) -> None:
     host.run(f"ctr --namespace k8s.io images import {archive}", timeout=PATIENCE)
 
 
-def _use_api_server(host: Host, server: Host) -> None:
+def use_api_server(host: Host, server: Host) -> None:
+    """What a load balancer would do: send the requests of a host to this node."""
     hosts = f"127.0.0.1 localhost\n::1 localhost\n{server.address} {API}\n"
     host.write_offline("etc/hosts", hosts)
 

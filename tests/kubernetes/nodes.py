@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import signal
 from typing import Any
 
 from lab import Host
-from lab.kubernetes.cluster import PATIENCE
+from lab.kubernetes.cluster import PATIENCE, Kubeadm
+from lab.probes import happens, until
 from tests.redating import redated
 
 PKI = "etc/kubernetes/pki"
@@ -37,6 +39,22 @@ def problems_on(node: Host, words: str = "doctor") -> list[Finding]:
     return problems_in(output_on(node, words))
 
 
+def wait_until_well(cluster: Kubeadm, node: Host, known: str = "") -> None:
+    """Until the API server of the node works, and `doctor` has no problem but the `known` one."""
+    cluster.wait_for_api(node)
+
+    def problems() -> list[Finding]:
+        return [each for each in problems_on(node, "doctor --deep") if each["rule"] != known]
+
+    assert happens(lambda: not problems(), 90), problems()
+
+
+def wait_for_log(node: Host, text: str) -> None:
+    """Until the log of etcd's pod has this text."""
+    search = f"grep -qs '{text}' /var/log/pods/kube-system_etcd-*/etcd/*.log"
+    until(lambda: node.run(search, check=False).returncode == 0, PATIENCE, what=search)
+
+
 def follow(node: Host, finding: Finding) -> None:
     """Run all commands of the remedy on the node, as they are printed."""
     assert finding["commands"], finding
@@ -48,6 +66,46 @@ def printed(advice: str, part: str) -> str:
     """The one command of a message that contains `part`."""
     (line,) = {each.strip() for each in advice.splitlines() if each[:4].isspace() and part in each}
     return line
+
+
+def restore_alone(cluster: Kubeadm, node: Host, advice: str, snapshot: str) -> None:
+    """Follow the printed steps for a restore, with this node as the only member."""
+    peer = f"https://{node.address}:2380"
+    values = {
+        "SNAPSHOT": snapshot,
+        "DIR": "/var/lib/etcd",
+        "NAME": node.name,
+        "PEER-URL": peer,
+        "MEMBERS": f"{node.name}={peer}",
+    }
+    node.run(printed(advice, "manifests/kube-apiserver.yaml"))
+    until(lambda: not node.runs("etcd") and not node.runs("kube-apiserver"), PATIENCE)
+    node.run("mv -T /var/lib/etcd $(mktemp -d /var/lib/etcd.XXXX)")
+    install_etcdutl(cluster, node)
+    node.run(" ".join(values.get(word, word) for word in printed(advice, "etcdutl").split()))
+    node.run(printed(advice, "kubernetes/kube-apiserver.yaml"))
+    node.run(printed(advice, "systemctl restart"))
+
+
+def install_etcdutl(cluster: Kubeadm, node: Host) -> None:
+    """kubeadm's nodes do not have it."""
+    node.put(cluster.etcd / "etcdutl", "/usr/local/bin/etcdutl", 0o755)
+
+
+def crash_with_damage(node: Host, file: str, start: int, length: int) -> None:
+    """Overwrite bytes of etcd's data, and kill it. The kubelet then starts it again and again.
+    `file`: a pattern below the directory `member`."""
+    assert node.kill("etcd", signal.SIGSTOP) == 1
+    (path,) = (node.root / "var/lib/etcd/member").glob(file)
+    with path.open("r+b") as data:
+        data.seek(start)
+        data.write(b"\xaa" * min(length, path.stat().st_size - start))
+    node.kill("etcd")
+
+
+def crash_with_damaged_database(node: Host) -> None:
+    crash_with_damage(node, "snap/db", 2 * 4096, 2**30)  # all pages but the two meta pages
+    wait_for_log(node, "panic: ")
 
 
 def expire(node: Host, *files: str) -> None:

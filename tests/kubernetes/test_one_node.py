@@ -12,7 +12,19 @@ from lab.kubernetes.cluster import PATIENCE, Kubeadm
 from lab.kubernetes.machine_settings import changed_since
 from lab.probes import until
 from lab.site import Site
-from tests.kubernetes.nodes import expire, follow, output_on, problems_in, problems_on
+from tests.extent import only_long
+from tests.kubernetes.nodes import (
+    crash_with_damage,
+    crash_with_damaged_database,
+    expire,
+    follow,
+    install_etcdutl,
+    output_on,
+    problems_in,
+    problems_on,
+    wait_for_log,
+    wait_until_well,
+)
 
 
 @pytest.fixture(scope="module")
@@ -87,15 +99,13 @@ def test_an_expired_certificate_of_the_api_server_is_found_and_renewed(cluster: 
     node = cluster.first
     expire(node, "apiserver-etcd-client.crt")
     assert node.kill("kube-apiserver") == 1  # its connections would outlast the certificate
-    log = "grep -qs 'certificate has expired' /var/log/pods/kube-system_etcd-*/etcd/*.log"
-    until(lambda: node.run(log, check=False).returncode == 0, PATIENCE, what="etcd's refusal")
+    wait_for_log(node, "certificate has expired")
 
     first, *_ = problems_on(node)
     assert first["severity"] == "critical" and "apiserver-etcd-client.crt" in first["what"]
     follow(node, first)
 
-    cluster.wait_for_api()
-    assert problems_on(node) == []
+    wait_until_well(cluster, node)
 
 
 def test_expired_certificates_of_etcd_are_found_and_renewed(cluster: Kubeadm, laptop: Site) -> None:
@@ -110,8 +120,64 @@ def test_expired_certificates_of_etcd_are_found_and_renewed(cluster: Kubeadm, la
     assert (over_ssh["rule"], over_ssh["commands"]) == (first["rule"], first["commands"])
     follow(node, first)
 
-    cluster.wait_for_api()
-    assert problems_on(node) == []
+    wait_until_well(cluster, node)
+
+
+@only_long  # the kubelet needs a minute or two
+def test_a_manifest_that_was_moved_away_is_found_and_put_back(
+    cluster: Kubeadm, laptop: Site
+) -> None:
+    node = cluster.first
+    node.run("mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/")
+    until(lambda: not node.runs("etcd"), PATIENCE, what="the end of etcd")
+
+    first, *_ = problems_on(node)
+    assert first["where"] == node.name and "/etc/kubernetes/etcd.yaml" in first["what"]
+    over_ssh, *_ = problems_in(laptop.json_output("doctor", "--host", node.address))
+    assert (over_ssh["what"], over_ssh["commands"]) == (first["what"], first["commands"])
+    follow(node, first)
+
+    wait_until_well(cluster, node)
+
+
+def test_a_pod_that_crashes_on_its_database_is_explained_and_repaired(
+    cluster: Kubeadm, laptop: Site
+) -> None:
+    node = cluster.first
+    cluster.wait_for("create configmap saved --from-literal=word=sesame")
+    crash_with_damaged_database(node)
+
+    for look in (
+        lambda: problems_on(node),
+        lambda: problems_in(laptop.json_output("doctor", "--host", node.address)),
+    ):
+        # While the pod starts again, its newest log has no panic yet.
+        first = until(
+            lambda look=look: next((x for x in look()[:1] if "panic: " in x["why"]), None), 90
+        )
+        assert (first["rule"], first["where"]) == ("DATA-016", node.name)
+    follow(node, first)  # the WAL of so young a cluster still has every write
+
+    assert cluster.wait_for("get configmap saved -o jsonpath={.data.word}") == "sesame"
+    wait_until_well(cluster, node)
+
+
+@only_long
+def test_a_pod_that_crashes_on_its_wal_is_repaired_from_its_database(cluster: Kubeadm) -> None:
+    node = cluster.first
+    cluster.wait_for("create configmap kept --from-literal=word=sesame")
+    node.run("etcdpilot backup save committed.db", timeout=PATIENCE)  # commits the database
+    crash_with_damage(node, "wal/*.wal", 3000, 16)
+    wait_for_log(node, '"level":"fatal"')
+
+    first = until(
+        lambda: next((x for x in problems_on(node)[:1] if x["rule"] == "DATA-017"), None), 90
+    )
+    install_etcdutl(cluster, node)
+    follow(node, first)
+
+    assert cluster.wait_for("get configmap kept -o jsonpath={.data.word}") == "sesame"
+    wait_until_well(cluster, node)
 
 
 def test_kubernetes_changes_nothing_on_this_machine(

@@ -10,11 +10,20 @@ from pathlib import Path
 import pytest
 
 from lab import Host
-from lab.kubernetes.cluster import PATIENCE, Kubeadm
+from lab.kubernetes.cluster import PATIENCE, Kubeadm, use_api_server
 from lab.probes import until
 from lab.site import Site
 from tests.extent import only_long
-from tests.kubernetes.nodes import Finding, output_on, printed, problems_in, problems_on
+from tests.kubernetes.nodes import (
+    Finding,
+    crash_with_damaged_database,
+    output_on,
+    printed,
+    problems_in,
+    problems_on,
+    restore_alone,
+    wait_until_well,
+)
 
 pytestmark = only_long
 # kubeadm's first member would start a new cluster if it lost its data.
@@ -38,6 +47,19 @@ def wait_for_first_finding(node: Host, rule: str, where: str) -> None:
         return [(each["rule"], each["where"]) for each in others_on(node)[:1]] == [(rule, where)]
 
     until(is_first, PATIENCE, what=f"{rule} as the first finding")
+
+
+def delete_node(working: Host, advice: str) -> None:
+    """With sudo, root has no kubeconfig."""
+    working.run(f"HOME=/nowhere {printed(advice, 'delete node')}", timeout=PATIENCE)
+
+
+def join(cluster: Kubeadm, new: Host, advice: str) -> None:
+    key = cluster.first.output_of(printed(advice, "upload-certs")).split()[-1]
+    start = cluster.first.output_of(printed(advice, "--print-join-command"))
+    joining = printed(advice, "--control-plane").replace("KEY", key)
+    new.run(joining.replace("kubeadm join …", start), timeout=2 * PATIENCE)
+    cluster.settle(new)
 
 
 def test_a_healthy_cluster_has_no_error_on_any_node(cluster: Kubeadm) -> None:
@@ -72,6 +94,23 @@ def test_a_pod_reaches_a_service_on_another_node_by_its_name(cluster: Kubeadm) -
     cluster.kubectl("delete pod/writer pod/store service/store")
 
 
+def test_a_node_with_a_damaged_database_joins_again(cluster: Kubeadm) -> None:
+    node = cluster.lab.host("h3")
+    crash_with_damaged_database(node)
+    wait_for_first_finding(node, "DATA-016", node.name)
+    advice = others_on(node)[0]["remedy"]
+    use_api_server(node, cluster.first)
+
+    node.run(f"{printed(advice, 'member remove')} --yes", timeout=PATIENCE)
+    delete_node(cluster.first, advice)
+    assert "`kubeadm reset`" in advice
+    node.run("echo y | kubeadm reset", timeout=PATIENCE)
+    join(cluster, node, advice)
+
+    wait_until_well(cluster, node, FIRST_MEMBER)
+    assert output_on(node, "status")["cluster"]["tolerance"] == 1
+
+
 def test_a_dead_node_is_replaced_by_the_printed_commands(cluster: Kubeadm) -> None:
     node, _, dead, new = cluster.lab.hosts
     dead.power_cut()
@@ -84,14 +123,10 @@ def test_a_dead_node_is_replaced_by_the_printed_commands(cluster: Kubeadm) -> No
     assert node.run("etcdpilot member replace h3 --yes", check=False).returncode == 3
 
     node.run(f"{printed(advice, 'member remove')} --yes", timeout=PATIENCE)
-    node.run(printed(advice, "delete node"), timeout=PATIENCE)
-    key = node.output_of(printed(advice, "upload-certs")).split()[-1]
-    join = node.output_of(printed(advice, "--print-join-command"))
-    joining = printed(advice, "--control-plane").replace("kubeadm join …", join).replace("KEY", key)
-    new.run(joining, timeout=2 * PATIENCE)
-    cluster.settle(new)
+    delete_node(node, advice)
+    join(cluster, new, advice)
 
-    until(lambda: not others_on(new), PATIENCE, what="a healthy cluster")
+    wait_until_well(cluster, new, FIRST_MEMBER)
     members = output_on(new, "status")["members"]
     assert sorted(each["name"] for each in members) == ["h1", "h2", "h4"]
     assert cluster.kubectl("get nodes -o name").split() == ["node/h1", "node/h2", "node/h4"]
@@ -108,21 +143,7 @@ def test_a_lost_quorum_is_recovered_by_the_printed_steps(cluster: Kubeadm) -> No
 
     advice = node.run("etcdpilot recover quorum", check=False).stderr
     node.run(printed(advice, "backup save"), timeout=PATIENCE)
-    node.run(printed(advice, "manifests/kube-apiserver.yaml"))
-    until(lambda: not node.runs("etcd") and not node.runs("kube-apiserver"), PATIENCE)
-    node.run("mv /var/lib/etcd /var/lib/etcd.old")
-    node.put(cluster.etcd / "etcdutl", "/usr/local/bin/etcdutl", 0o755)
-    peer = f"https://{node.address}:2380"
-    values = {
-        "SNAPSHOT": "before-recovery.db",
-        "DIR": "/var/lib/etcd",
-        "NAME": node.name,
-        "PEER-URL": peer,
-        "MEMBERS": f"{node.name}={peer}",
-    }
-    node.run(" ".join(values.get(word, word) for word in printed(advice, "etcdutl").split()))
-    node.run(printed(advice, "kubernetes/kube-apiserver.yaml"))
-    node.run(printed(advice, "systemctl restart"))
+    restore_alone(cluster, node, advice, "before-recovery.db")
 
     assert cluster.wait_for("get configmap last -o jsonpath={.data.word}") == "sesame"
-    assert problems_on(node, "doctor --deep") == []
+    wait_until_well(cluster, node)
