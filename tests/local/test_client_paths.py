@@ -28,6 +28,7 @@ from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.client_paths import GatewayState
 from etcdpilot.observing import consumers
+from etcdpilot.observing.client_paths import http_apis
 from etcdpilot.workflows.diagnose import diagnose_external_cluster
 from lab.base import cache_folder
 from tests.etcd_versions import every_line
@@ -235,11 +236,41 @@ async def test_an_advertised_client_url_that_cannot_work_is_named(mistake, tmp_p
             "port": f"http://127.0.0.1:{free_ports(1)[0]}",
             "scheme": cluster.endpoints[0].replace("http", "https"),
         }[mistake]
-        await restart(cluster, "--advertise-client-urls", wrong)
+        other = cluster.endpoints[0].replace("127.0.0.1", "localhost")
+        await restart(cluster, "--advertise-client-urls", f"{wrong},{other}")
         found = finding(await diagnosed(cluster), "CLU-029")
         assert found.severity is Severity.WARNING and wrong in found.what
+        assert other in option_in(found.remedy)[1].split(",")
         await restart(cluster, "--{}={}".format(*option_in(found.remedy)))
         assert finding(await diagnosed(cluster), "CLU-029") is None
+
+
+async def test_a_port_that_serves_both_schemes_may_advertise_both(tmp_path):
+    async with lone(release(), tmp_path, tls=True) as cluster:
+        await ready(cluster)
+        both = f"{cluster.endpoints[0]},{cluster.endpoints[0].replace('https', 'http')}"
+        await restart(cluster, f"--listen-client-urls={both}", f"--advertise-client-urls={both}")
+        await ready(cluster)
+        diagnosis = await diagnosed(cluster)
+    assert len(diagnosis.evidence.members[0].entry.client_urls) == 2
+    assert finding(diagnosis, "CLU-029") is None
+
+
+async def test_the_gateway_works_before_all_first_members_have_started(tmp_path):
+    cluster = RawCluster(release(), tmp_path / "cluster", tls=False)
+    try:
+        cluster.start("a", "b")
+        await cluster.up("a", "b")
+        with HttpSession(Endpoint.parse(cluster.endpoints[0]), None) as session:
+            for _ in range(300):
+                if '"3.0.0"' in (await session.request("GET", "/version")).body:
+                    break
+                await asyncio.sleep(0.1)
+            else:
+                pytest.fail("the cluster has not chosen its first version")
+            assert (await http_apis(session, 30)).gateway.value.state is GatewayState.WORKS
+    finally:
+        cluster.destroy()
 
 
 async def test_an_advertised_host_that_the_certificate_lacks_is_named_once(tmp_path):

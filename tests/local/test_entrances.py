@@ -222,3 +222,29 @@ async def test_a_cluster_on_ipv6_is_healthy_from_one_endpoint(tmp_path, folder):
     finally:
         cluster.destroy()
     assert kinds(status) == []
+
+
+async def test_another_etcd_with_the_same_ids_is_not_taken_for_the_given_one(tmp_path, folder):
+    """As two containers with etcd's defaults: the second advertises the address of the first."""
+    first, second = (RawCluster(ETCD, tmp_path / x, members=1, tls=False) for x in "12")
+    other, wanted = first.members["a"], second.members["a"]
+    same = (
+        f"--advertise-client-urls={other.client_url}",
+        f"--initial-advertise-peer-urls={other.peer_url}",
+    )
+    try:
+        first.start()
+        idle = await healthy(folder, "--endpoints", other.client_url)
+        wanted.start(first.initial_cluster, "new", *same)
+        given = ("--endpoints", wanted.client_url)
+        await healthy(folder, *given)
+        await run(folder, "kv", "put", "key", "value", *given)
+        status = await healthy(folder, *given)
+        async with balancer(other) as through:
+            alias = await healthy(folder, *through)
+    finally:
+        first.destroy()
+        second.destroy()
+    assert status["cluster"]["id"] == idle["cluster"]["id"]
+    assert (idle["cluster"]["revision"], status["cluster"]["revision"]) == (1, 2)
+    assert kinds(status) == ["forwarded"] and kinds(alias) == []

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import json
+from datetime import UTC, datetime
 
 import pytest
 
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.http_session import HttpSession
+from etcdpilot.etcd.http_session import HttpResponse, HttpSession
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, Obstacle, PeerPorts
+from etcdpilot.observing.client_paths import gateway_at
 from tests.unit.doctor_evidence import cluster_evidence, member
 
 LISTED, OTHER, EVERY = "https://10.0.0.12:2380", "https://10.0.0.99:2380", "https://0.0.0.0:2380"
@@ -85,3 +89,21 @@ async def test_a_connection_is_used_again_until_an_answer_is_cut_short():
             task.cancel()
             writer.close()
     assert (bodies, len(connections)) == (["one", "two", "three", "four"], 2)
+
+
+@pytest.mark.parametrize(
+    ("error", "cause"),
+    [
+        ("transport: Error while dialing: dial tcp 10.0.0.1:3128: i/o timeout", "NO_PROXY"),
+        ("error reading server preface: remote error: tls: bad certificate", "client auth"),
+    ],
+)
+async def test_the_certificate_is_blamed_only_if_the_gateway_reaches_its_member(error, cause):
+    class Broken(HttpSession):
+        async def request(self, *_, **__):
+            return HttpResponse(503, json.dumps({"message": error}), "", datetime.now(UTC))
+
+    session = Broken(Endpoint.parse("https://10.0.0.12:2379"), None)
+    gateway = Known(await gateway_at(session, Version(3, 5, 30)))
+    (finding,) = diagnose(cluster_evidence(member(2, gateway=gateway)))
+    assert finding.rule == "CONS-004" and cause in finding.remedy

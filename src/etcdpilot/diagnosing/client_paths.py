@@ -18,7 +18,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.client_paths import ClientApi, GatewayAnswer, GatewayState, Obstacle
-from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer
+from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, MemberEvidence
 from etcdpilot.model.sentences import listed, quoted
 
 WHO = "etcdpilot and etcdctl use gRPC, which works. Patroni and APISIX use the gateway."
@@ -117,9 +117,6 @@ def gateway_broken(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, gateway in gateways_in(evidence, GatewayState.BROKEN).items():
         if has_finding(evidence, "TLS-004", name):
             continue
-        is_tls = any(
-            each.name == name and each.url.startswith("https:") for each in evidence.members
-        )
         yield Finding(
             "CONS-004",
             Severity.ERROR if gateway_users(evidence) else Severity.WARNING,
@@ -128,13 +125,14 @@ def gateway_broken(evidence: ClusterEvidence) -> Iterator[Finding]:
             who_fails(evidence)
             + (
                 " It connects with the server certificate as its client certificate."
-                if is_tls
+                if gateway.at_tls
                 else ""
             ),
             "Give the member a server certificate with the usage “client auth”, signed by a CA in its "
             "`trusted-ca-file`, and restart it."
-            if is_tls
-            else "Check that the member can connect to its own `listen-client-urls`, and restart it.",
+            if gateway.at_tls
+            else "If the environment of etcd has `HTTPS_PROXY`, add the hosts of its `listen-client-urls` to "
+            "`NO_PROXY`, and restart the member. Otherwise check that its host can connect to these URLs.",
         )
 
 
@@ -240,7 +238,7 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "`etcdctl --cluster`.",
                 Remedy("Give it the URLs of the cluster file:", Command("apply"))
                 if evidence.managed
-                else correction(MemberUrl.parse(url), obstacle, member.url, listening),
+                else correction(MemberUrl.parse(url), obstacle, member, listening),
             )
     if from_here:
         urls = "; ".join(url for each in from_here.values() for url in each)
@@ -266,14 +264,17 @@ def is_wrong(url: str, obstacle: Obstacle, used: str, listening: tuple[MemberUrl
 
 
 def correction(
-    url: MemberUrl, obstacle: Obstacle, used: str, listening: tuple[MemberUrl, ...]
+    url: MemberUrl, obstacle: Obstacle, member: MemberEvidence, listening: tuple[MemberUrl, ...]
 ) -> str:
-    """The host stays: the one that etcdpilot has used may work only from here."""
+    """The host stays: the one that etcdpilot has used may work only from here. So do the member's
+    other URLs."""
     if obstacle is Obstacle.NOT_IN_SANS:
         return f"Issue its server certificate again, with {quoted(url.host)} among the SANs."
     at_its_host = (str(each) for each in listening if each.host == url.host)
-    right = used if obstacle is Obstacle.OTHER_SCHEME else next(at_its_host)
-    return f"Set `advertise-client-urls: {right}` in the options of the member, and restart it."
+    right = member.url if obstacle is Obstacle.OTHER_SCHEME else next(at_its_host)
+    advertised = member.entry.client_urls if member.entry else (str(url),)
+    urls = ",".join(dict.fromkeys(right if url in urls_in(x) else x for x in advertised))
+    return f"Set `advertise-client-urls: {urls}` in the options of the member, and restart it."
 
 
 RULES = (

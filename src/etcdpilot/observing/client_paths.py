@@ -40,6 +40,7 @@ Knock = Callable[[Endpoint], Awaitable[bool | None]]
 # Counts the key `etcdpilot`. Learners and members without a leader answer this too.
 READ = json.dumps({"key": "ZXRjZHBpbG90", "serializable": True, "count_only": True})
 WANTS_LOGIN = ("etcdserver: user name is empty", "etcdserver: permission denied")
+CANNOT_DIAL = "while dialing"  # the words of gRPC for a failure before the handshake
 HOST_MISMATCH = (62, 64)  # of OpenSSL's X509_V_ERR_…
 CERTIFICATE_SECONDS = 2.0
 
@@ -59,33 +60,32 @@ async def within_time(asking: Awaitable[Value], what: str, within: float) -> Kno
 
 
 async def http_apis(session: HttpSession, within: float) -> HttpApis:
-    """Like Patroni, this asks for the release first, because the prefix depends on it."""
-    releases = await within_time(releases_at(session), "/version", within)
-    if isinstance(releases, Unknown):
-        return HttpApis(releases, releases)
-    if releases.value is None:
+    """This asks for the release first, because the prefix depends on it."""
+    release = await within_time(release_at(session), "/version", within)
+    if isinstance(release, Unknown):
+        return HttpApis(release, release)
+    if release.value is None:
         only_grpc = Known(GatewayAnswer(GatewayState.ONLY_GRPC))
         return HttpApis(only_grpc, Unknown("the port serves only gRPC"))
-    server, cluster = releases.value
-    gateway = await within_time(gateway_at(session, cluster), "the gateway", within)
-    if server.line >= REMOVED:
+    gateway = await within_time(gateway_at(session, release.value), "the gateway", within)
+    if release.value.line >= REMOVED:
         return HttpApis(gateway, Known(V2Store.OFF))
     return HttpApis(gateway, await within_time(v2_store_at(session), "/v2/keys", within))
 
 
-async def releases_at(session: HttpSession) -> tuple[Version, Version] | None:
-    """Of the member, and of the cluster. None if the port does not speak HTTP."""
+async def release_at(session: HttpSession) -> Version | None:
+    """Of the member: that of the cluster is 3.0.0 until all first members have started. None if the
+    port does not speak HTTP."""
     try:
         answer = await session.request("GET", "/version", first=1024)
     except (NotHttp, ConnectionResetError):
         return None
     if answer.status != 200:
         raise ValueError(f"/version answered {answer.status}")
-    fields = fields_of(answer)
-    server, cluster = (str(fields.get(name)) for name in ("etcdserver", "etcdcluster"))
+    server = str(fields_of(answer).get("etcdserver"))
     if not PATTERN.fullmatch(server):
         raise ValueError("/version names no release of etcd")
-    return Version.parse(server), Version.parse(cluster if PATTERN.fullmatch(cluster) else server)
+    return Version.parse(server)
 
 
 async def gateway_at(session: HttpSession, release: Version) -> GatewayAnswer:
@@ -104,7 +104,8 @@ async def gateway_at(session: HttpSession, release: Version) -> GatewayAnswer:
     if error.startswith("etcdserver:"):
         return GatewayAnswer(GatewayState.WORKS, prefix, True if error in WANTS_LOGIN else None)
     if answer.status >= 500 and error:
-        return GatewayAnswer(GatewayState.BROKEN, prefix, said=printable(error))
+        reached = session.endpoint.secure and CANNOT_DIAL not in error
+        return GatewayAnswer(GatewayState.BROKEN, prefix, said=printable(error), at_tls=reached)
     raise ValueError(f"{path} answered {answer.status}")
 
 
@@ -157,7 +158,7 @@ async def obstacle_at(
 ) -> Obstacle | None:
     """None also if it only wants other certificates than ours, or serves only gRPC."""
     if (url.host, url.port) == (used.host, used.port):
-        return Obstacle.OTHER_SCHEME
+        return None if await has_scheme(url, within) else Obstacle.OTHER_SCHEME
     try:
         async with asyncio.timeout(within):
             answer = await get(Endpoint.parse(str(url)), "/version", context)
@@ -172,6 +173,24 @@ async def obstacle_at(
     except OSError:
         return Obstacle.SILENT
     return None if "etcdserver" in fields_of(answer) else Obstacle.OTHER_SERVER
+
+
+async def has_scheme(url: MemberUrl, within: float) -> bool:
+    """etcd can serve http and https at one port."""
+    try:
+        async with asyncio.timeout(within):
+            answer = await get(Endpoint.parse(str(url)), "/version", anonymous_context())
+    except ssl.SSLError as error:
+        return "ALERT" in (error.reason or "")  # it wants a certificate
+    except (OSError, ValueError):
+        return False
+    return "etcdserver" in fields_of(answer)
+
+
+def anonymous_context() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # nothing secret is sent
+    return context
 
 
 async def peer_ports(member: MemberEvidence, knock: Knock) -> PeerPorts | None:
@@ -214,8 +233,6 @@ async def answers_without_certificate(member: MemberEvidence) -> bool:
     """With a `trusted-ca-file`, etcd asks for one even without `client-cert-auth`."""
     if visible_options(member).get("trusted-ca-file"):
         return False
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # nothing secret is sent
-    asking = get(Endpoint.parse(member.url), "/version", context)
+    asking = get(Endpoint.parse(member.url), "/version", anonymous_context())
     answer = await within_time(asking, "/version", CERTIFICATE_SECONDS)
     return isinstance(answer, Known) and answer.value.status == 200

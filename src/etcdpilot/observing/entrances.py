@@ -20,6 +20,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.entrances import Entrance, EntranceKind, Sighting
 from etcdpilot.observing.members import (
     ANSWER_SECONDS,
+    DECIDING_SECONDS,
     HIDDEN_BY_PROXY,
     own_status,
     read_a_key,
@@ -186,7 +187,26 @@ async def own_address(
     except SpecError:
         return None
     way = replace(way, secure=way.secure or given.secure)
-    return way if await answers_at(way, member_id, connection) else None
+    return way if await is_one_process(way, given, connection) else None
+
+
+async def is_one_process(way: Endpoint, given: Endpoint, connection: ClusterConnection) -> bool:
+    """The IDs do not prove it: etcd derives them from the peer URLs and the token, so all that
+    start with the defaults have the same. The metrics come first, because they need no password."""
+    from etcdpilot.observing.pages import metrics_at
+
+    if await time_to_connect(way, CONNECT_SECONDS) is None:
+        return False
+    within = time_to_answer(connection, DECIDING_SECONDS)
+    pages = await asyncio.gather(*(metrics_at(x, connection, within) for x in (way, given)))
+    if len({each.value.started if isinstance(each, Known) else None for each in pages}) > 1:
+        return False
+    try:
+        answers = [await own_status(connection.client().at(x), within) for x in (way, given, way)]
+    except ClusterFailed:
+        return False
+    indexes = [each.raft_index for each in answers]
+    return len({each.member_id for each in answers}) == 1 and indexes == sorted(indexes)
 
 
 async def answers_at(way: Endpoint, member_id: int, connection: ClusterConnection) -> bool:

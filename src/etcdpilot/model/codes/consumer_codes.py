@@ -29,9 +29,11 @@ CONSUMER_CODES: dict[str, Explanation] = {
     ),
     "CONS-004": Explanation(
         "The HTTP gateway cannot connect to its own member",
-        "The gateway is a gRPC client of its member, and shows the server certificate as its client certificate.",
+        "The gateway is a gRPC client of its member, and shows the server certificate as its client certificate. "
+        "It also follows `HTTPS_PROXY` in the environment of etcd.",
         "gRPC works, but all requests of Patroni and APISIX fail.",
-        "Use a server certificate with the usage “client auth”, signed by a CA in `trusted-ca-file`.",
+        "Use a server certificate with the usage “client auth”, signed by a CA in `trusted-ca-file`. With a proxy, add "
+        "the member's own address to `NO_PROXY`.",
     ),
     "CONS-005": Explanation(
         "The HTTP gateway refuses a certificate with a common name",

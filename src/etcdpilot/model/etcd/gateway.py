@@ -17,7 +17,6 @@ REFUSES_COMMON_NAMES = (3, 4)
 
 
 def gateway_prefix(release: Version) -> str:
-    """Patroni chooses it in the same way."""
     if release.line < (3, 3):
         return "/v3alpha"
     return "/v3beta" if release.line < (3, 4) else PREFIX

@@ -28,12 +28,14 @@ class GatewayState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class GatewayAnswer:
-    """`auth_enabled` is None if the answer does not show it. `said`: the error of a broken one."""
+    """`auth_enabled` is None if the answer does not show it. `said`: the error of a broken one.
+    `at_tls`: it has reached the port of its member, and fails in the handshake or after it."""
 
     state: GatewayState
     prefix: str = ""
     auth_enabled: bool | None = None
     said: str = ""
+    at_tls: bool = False
 
 
 @dataclass(frozen=True, slots=True)
