@@ -17,7 +17,7 @@ from etcdpilot.observing.served_certificates import chain_at
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import TlsCredentials
 
-SECONDS = 1.0
+SECONDS = 3.0  # asked only after a fault, and a busy machine needs over a second for handshakes
 
 
 async def peer_listener(url: str, own: TlsCredentials | None) -> PeerListener | None:
