@@ -967,6 +967,12 @@ def test_a_pipe_in_place_of_a_settings_file_does_not_block_the_diagnosis(
     assert not dict(consumers.files_here())
 
 
+def test_two_members_with_different_cas_are_not_told_to_swap_them() -> None:
+    two = (apart(number, signer=SigningCa(CA, key)) for number, key in ((1, "aa"), (2, "bb")))
+    found = [x for x in diagnose(cluster_evidence(*two, dead(3))) if x.rule == "TLS-020"]
+    assert [str(x.remedy).startswith("Change only one") for x in found] == [True, True]
+
+
 def test_only_the_beginning_of_a_long_log_line_is_searched() -> None:
     """Otherwise a compromised host could write log lines that take minutes to search."""
     assert cause_in(["a" * 100 + " no space left on device"]) == "its disk is full"

@@ -81,6 +81,9 @@ def other_authority(evidence: ClusterEvidence) -> Iterator[Finding]:
         issuers = f"Its issuer is {quoted(name)}, not {quoted(theirs)}."
         if name == theirs:
             issuers = f"Both CAs are called {quoted(name)}, but their keys differ."
+        # Of two without a leader, each gets this finding. Following both would swap their CAs.
+        is_tie = not working and len(others) == 1
+        doubt = f"Change only one of the two. If {member.name} has the wrong CA: " if is_tie else ""
         yield Finding(
             "TLS-020",
             Severity.ERROR,
@@ -89,8 +92,8 @@ def other_authority(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{issuers} Two members connect only if each trusts the CA of the other.",
             Remedy("Give it the certificates of this cluster:", Command("apply"))
             if evidence.managed
-            else f"Issue its certificates with the CA of {others[0]}, and give it the `peer-trusted-ca-file` of "
-            f"{others[0]}. Then restart {member.name}. Keep its data.",
+            else f"{doubt}Issue its certificates with the CA of {others[0]}, and give it the "
+            f"`peer-trusted-ca-file` of {others[0]}. Then restart {member.name}. Keep its data.",
             isolates=(member.name,),
         )
 
