@@ -87,6 +87,12 @@ def test_a_unit_is_read_with_its_drop_ins_and_files_as_editors_save_them(found_i
     )
 
 
+def test_a_host_with_only_etcd_has_no_kube_apiserver_to_move_and_no_node_to_delete():
+    first, _, last = map(str, Kubeadm(is_stacked=False).restoring.commands)
+    assert first == "mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/"
+    assert last == "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/etcd.yaml"
+
+
 def test_hosts_behind_one_address_are_told_apart_by_their_ports():
     logins = [SshLogin("gate", port=2201), SshLogin("gate", port=2202), SshLogin("node")]
     assert [each.name for each in machines_of(logins, None)] == ["gate:2201", "gate:2202", "node"]

@@ -252,6 +252,17 @@ class Kubeadm(Manager):
 
     @property
     def restoring(self) -> Remedy:
+        if not self.is_stacked:
+            return Remedy(
+                "Stop kube-apiserver on every control plane node. Then stop etcd on each of its hosts, and wait "
+                "until it has ended:",
+                self.stop,
+                "On each, rename the data directory, and restore the same snapshot. etcdutl is in etcd's release archive:",
+                RESTORE,
+                f"{RESTORE_VALUES} The values are in etcd.yaml. Then, on every host:",
+                self.elsewhere.resume,
+                "Start kube-apiserver again.",
+            )
         return Remedy(
             "Stop etcd and kube-apiserver on every control plane node, and wait until they have ended:",
             Command.shell(
