@@ -31,9 +31,11 @@ test-unit: $(STAMP)     ## test without etcd, within a minute
 
 # Tests with real members often wait, so three files at a time keep two processors busy.
 # Tests on hosts run separately, because a thread that has entered the network of a host stays in it.
+# Those on Kubernetes share a cluster, which a failed test may leave broken.
 test-all: $(STAMP) lab  ## run all tests, as root also those on real hosts; takes half an hour
 	@$(PYTEST) -n 3 $(WITHOUT_HOSTS) && \
-	$(PYTEST) -n 3 tests/hosts
+	$(PYTEST) -n 3 tests/hosts && \
+	$(PYTEST) --exitfirst tests/kubernetes
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
 # hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if test hosts are not possible.
@@ -71,7 +73,7 @@ faults-tests-hosts: $(STAMP) lab
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 tests/hosts
 
 faults-kubernetes: $(STAMP) lab
-	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q tests/kubernetes
+	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --exitfirst tests/kubernetes
 
 faults-changes: $(STAMP) lab
 	@$(BIN)/python lab/faults --seed $(SEED) --share $(SHARE)
