@@ -17,7 +17,7 @@ from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, Obstacle, PeerPorts
 from etcdpilot.observing.client_paths import gateway_at
-from tests.unit.doctor_evidence import cluster_evidence, member
+from tests.unit.doctor_evidence import cluster_evidence, entry, member
 
 LISTED, OTHER, EVERY = "https://10.0.0.12:2380", "https://10.0.0.99:2380", "https://0.0.0.0:2380"
 
@@ -42,6 +42,18 @@ def started_with(advertised: str, listening: str, ports: PeerPorts | None, *more
 def test_a_peer_url_is_outdated_only_with_evidence(advertised, listening, ports, is_outdated):
     findings = diagnose(cluster_evidence(started_with(advertised, listening, ports)))
     assert [each.rule for each in findings] == ["CLU-028"] * is_outdated
+
+
+def test_a_peer_network_that_refuses_only_this_machine_is_not_outdated():
+    def elsewhere(number):
+        moved = entry(number, peer_urls=(f"https://10.9.9.{number}:2380",))
+        return member(number, entry=moved, addresses=Addresses(peer_ports=PeerPorts(False, True)))
+
+    def rules(*members):
+        return [each.rule for each in diagnose(cluster_evidence(*members))]
+
+    assert "CLU-028" in rules(elsewhere(2))
+    assert "CLU-028" not in rules(elsewhere(1), elsewhere(2), elsewhere(3))
 
 
 def test_flags_beside_a_configuration_file_do_not_count():

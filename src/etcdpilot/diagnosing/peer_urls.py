@@ -10,6 +10,7 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import quoted
 
@@ -27,9 +28,17 @@ def real_peer_url(member: MemberEvidence, evidence: ClusterEvidence) -> MemberUr
     if other is None or options_contradict(listed, options, other):
         return other
     ports = member.addresses.peer_ports
-    if ports is None or not ports.other or ports.listed:
+    if ports is None or not ports.other or ports.listed or has_closed_peer_network(evidence):
         return None
     return other if ports.listed is False or "initial-advertise-peer-urls" in options else None
+
+
+def has_closed_peer_network(evidence: ClusterEvidence) -> bool:
+    """Members that agree on reads do reach each other. If none of their listed peer ports accepts
+    a connection from here, a firewall is the reason."""
+    members = members_of(evidence)
+    tried = [each.addresses.peer_ports for each in members if isinstance(each.read, Known)]
+    return len(tried) > 1 and all(ports is not None and not ports.listed for ports in tried)
 
 
 def outdated_peer_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
