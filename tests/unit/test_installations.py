@@ -282,3 +282,10 @@ def test_only_one_module_opens_connections_to_etcd():
     files = [x for folder in ("etcd", "observing") for x in (package / folder).glob("*.py")]
     direct = [each.name for each in files if "asyncio.open_connection(" in each.read_text()]
     assert direct == ["dialing.py"]
+
+
+def test_the_steps_of_kubeadm_put_a_moved_manifest_back_from_where_it_is():
+    moved = Kubeadm(parked="/root/etcd.yaml")
+    back = "mv /root/etcd.yaml /etc/kubernetes/manifests/etcd.yaml"
+    assert [str(each) for each in moved.restart.commands] == [back]
+    assert [str(each) for each in moved.restoring.commands][-1] == back

@@ -205,6 +205,8 @@ class Kubeadm(Manager):
 
     @property
     def restart(self) -> Remedy:
+        if self.parked:
+            return Remedy(self.start)
         return Remedy(
             self.stop,
             "Wait until the kubelet has ended etcd, which takes up to a minute. Then:",
@@ -252,6 +254,9 @@ class Kubeadm(Manager):
 
     @property
     def restoring(self) -> Remedy:
+        if self.parked:
+            note = "Here, etcd.yaml was moved away before. Leave it out of those commands, and put it back last:"
+            return Remedy(self.elsewhere.restoring, note, self.start)
         if not self.is_stacked:
             return Remedy(
                 "Stop kube-apiserver on every control plane node. Then stop etcd on each of its hosts, and wait "
