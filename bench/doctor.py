@@ -18,7 +18,7 @@ from lab.probes import until
 from tests.etcd_versions import all_versions
 from tests.hosts.foreign_layouts import KUBEADM, build
 
-BUDGETS = {"doctor --endpoints": 10, "doctor": 40}
+BUDGETS = {"doctor --endpoints": 10, "doctor": 15}
 OVER_SSH_BUDGET, RELEASE = 15, "3.5.30"
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 
