@@ -28,7 +28,18 @@ FOLLOWING = ("I2", "I5", "I7", "I8", "I9", "I18", "I22")
 
 
 def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
-    if evidence.desired and not evidence.desired.exists:
+    if evidence.desired is None or evidence.desired.exists:
+        return
+    if any(each.answers for each in evidence.members):
+        yield Finding(
+            "TOOL-004",
+            Severity.ERROR,
+            CLUSTER,
+            "Members answer, but the state directory has no record of their cluster.",
+            "Its creation was interrupted, or it belongs to another state directory.",
+            "Finish the creation, or find out whose it is: " + Command("apply"),
+        )
+    else:
         yield Finding(
             "TOOL-004",
             Severity.ERROR,

@@ -144,9 +144,10 @@ def test_a_cluster_that_formed_under_the_earlier_token_is_not_taken_for_that_of_
     service.start()
     until(lambda: len(registered(service, lost)) == 3, what="all members register")
     until(
-        lambda: folder.run("status", code=None).code == 0,
+        lambda: "3 of 3 voters answer" in folder.run("status", code=None).out,
         what="the members form a cluster while no command runs",
     )
+    assert "has no record of their cluster" in folder.run("status", code=1).out
     second = folder.run("discovery", "new", "--url", service.url).out.strip()
     name_token(folder, lost, second)
     said = apply(folder, code=3).err

@@ -465,7 +465,7 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "TOOL-004": Explanation(
         "The cluster does not exist",
-        "There is a cluster file, but its cluster was not created yet, or it was destroyed.",
+        "There is a cluster file, but its cluster was not created completely, or it was destroyed.",
         "There is nothing to diagnose.",
         Command("apply")
         + " creates the cluster. "
