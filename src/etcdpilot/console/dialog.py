@@ -72,8 +72,14 @@ class Terminal:
 
 async def wait_for_answer(question: Callable[[], None]) -> None:
     """Ask while the lock on the hosts is renewed."""
-    Terminal.is_asking = True  # until there is an answer: Ctrl-C ends the program
     await ask_in_own_thread(question)
+
+
+@contextmanager
+def prompting() -> Iterator[None]:
+    """The mark stays if there is no answer: Ctrl-C ends the program, which then says so."""
+    Terminal.is_asking = True
+    yield
     Terminal.is_asking = False
 
 
@@ -104,9 +110,10 @@ def confirm(question: str) -> None:
 
 
 def ask(question: str) -> bool:
-    agreed: bool = click.prompt(
-        f"{question} [y/N]", default="n", show_default=False, err=True, value_proc=yes_or_no
-    )
+    with prompting():
+        agreed: bool = click.prompt(
+            f"{question} [y/N]", default="n", show_default=False, err=True, value_proc=yes_or_no
+        )
     return agreed
 
 
@@ -159,7 +166,10 @@ def confirm_name(
         name, what = host, "the address of the host"
     if meant is None and sys.stdin.isatty():
         click.echo(wrapped("", question, err=True), err=True)
-        meant = click.prompt(f"Type {what} to confirm", default="", show_default=False, err=True)
+        with prompting():
+            meant = click.prompt(
+                f"Type {what} to confirm", default="", show_default=False, err=True
+            )
         if meant != name:
             typed = f"`{clean(meant)}`" if meant else "nothing"
             raise Refused(f"You typed {typed}, not `{name}`. Nothing was changed.")
