@@ -71,11 +71,12 @@ def test_no_command_lets_a_member_compute_its_hash(cluster, folder):
 async def test_a_test_restore_reads_a_backup_in_place_unless_others_can_change_it(folder):
     await asyncio.to_thread(folder.run, "backup", "save")
     store = DirectoryStore(folder.path / "backups")
-    async with snapshot_named("latest", store, "test") as (path, manifest):
-        assert path == store.root / manifest.snapshot_name
+    async with snapshot_named("latest", store, "test") as found:
+        path = found.path
+        assert path == store.root / found.manifest.snapshot_name
     path.chmod(0o666)
-    async with snapshot_named("latest", store, "test") as (copy, _):
-        assert not copy.samefile(path)
+    async with snapshot_named("latest", store, "test") as copy:
+        assert not copy.path.samefile(path)
     path.chmod(0o600)
 
 

@@ -54,12 +54,12 @@ async def test_a_backup_that_is_needed_is_not_pruned(cluster):
         cluster.run("backup", "prune", "--keep-last", "1", "--yes")
 
     cluster.run("backup", "save")
-    async with snapshot_named("latest", DirectoryStore(cluster.path / "store"), "dev") as (path, _):
+    async with snapshot_named("latest", DirectoryStore(cluster.path / "store"), "dev") as found:
         await asyncio.to_thread(save_and_prune)
-    name = f"dev/{path.stem}"
+    name = f"dev/{found.path.stem}"
     assert cluster.run_and_kill("before:1", "restore", name, "--yes").code == KILLED
     save_and_prune()
     cluster.run("restore", "--yes")
     assert cluster.run("ctl", "--", "get", "another").out == ""
     save_and_prune()
-    assert not path.exists()
+    assert not found.path.exists()

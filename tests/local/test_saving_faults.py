@@ -22,6 +22,7 @@ from etcdpilot.backups.catalogue import fetched
 from etcdpilot.backups.checking import backups, judge
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import save_to_file, save_to_store
+from etcdpilot.backups.unpacking import BackupInput
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.errors import ClusterFailed, HostFailed
@@ -78,7 +79,7 @@ async def count_complete_backups(store: DirectoryStore) -> int:
     assert not stored.unreadable and not stored.without_snapshot
     for manifest in stored.backups:
         async with fetched(store, manifest.snapshot_name) as copy:
-            assert (await judge(copy, Expected(manifest=manifest))).sound
+            assert (await judge(BackupInput(copy, manifest.name, manifest), Expected())).sound
     return len(stored.backups)
 
 

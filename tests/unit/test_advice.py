@@ -23,6 +23,7 @@ from etcdpilot.model.reports.maintenance import Trouble
 from etcdpilot.model.reports.status import Backups, MissingSchedule
 from etcdpilot.model.selection import Selection
 from etcdpilot.testing.local_cluster import with_advice_as_text
+from tests.simulation.world.database import file_of
 
 MINE = Selection("my.yaml")
 REPLACE = Command("member replace {} --host HOST", "m1")
@@ -205,6 +206,8 @@ def said_during_restore(words, command, monkeypatch):
     async def carry_out(*_, **__):
         said.append(shown(command))
 
+    with open("x.db", "wb") as file:
+        file.write(file_of({}))
     # First, so that this module does not keep the replacement when it is imported.
     monkeypatch.setattr("etcdpilot.workflows.restore.execute", carry_out)
     monkeypatch.setattr("etcdpilot.workflows.execute.execute", carry_out)

@@ -125,7 +125,7 @@ async def test_the_newest_backup_is_not_one_with_a_date_in_the_future(tmp_path: 
         await store.put(each.snapshot_name, b"x" * 10)
         await store.put(each.manifest_name, manifest_bytes(replace(each, size=10)))
         note_backup(state, LastBackup(each.name, "", 1, each.taken_at, NOW))
-    async with snapshot_named("latest", store, "prod") as (_, found):
+    async with snapshot_named("latest", store, "prod") as found:
         assert found.name == MANIFEST.name
     note_backup(state, LastBackup(MANIFEST.name, "", 1, MANIFEST.taken_at, NOW))
     assert (last := state.read(LAST_BACKUP)) and last.name == MANIFEST.name

@@ -127,11 +127,6 @@ async def fetched(store: SnapshotStore, name: str, size: int = 0) -> AsyncIterat
         Path(path).unlink(missing_ok=True)
 
 
-def is_copy(snapshot: Path) -> bool:
-    """Whether a backup of a store was `fetched`, and is not read in place."""
-    return not manifest_path(snapshot).exists()
-
-
 def manifest_path(snapshot: Path) -> Path:
     """Where the manifest of a snapshot file belongs."""
     return snapshot.with_name(_manifest_beside(snapshot.name))

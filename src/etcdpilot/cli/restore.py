@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import Finder, is_path
+from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.invocation import (
@@ -83,7 +83,9 @@ def restore(
     the backup.
 
     All members stop for a moment and start as a new cluster. The old data is renamed and stays on
-    the hosts. Without FILE, an interrupted restore continues. To bring back only some keys, see `kv
+    the hosts. FILE may be compressed, an archive, or a data directory, whose WAL is applied.
+
+    Without FILE, an interrupted restore continues. To bring back only some keys, see `kv
     export --backup`.
     """
     from etcdpilot.workflows.execute import execute
@@ -102,16 +104,14 @@ def restore(
         )
 
     async def restore_named(word: str) -> None:
-        async with Finder(call.file, call.state, url).snapshot(word) as (path, recorded):
-            manifest, is_file = recorded.manifest, is_path(word)
+        async with Finder(call.file, call.state, url).snapshot(word) as found:
             terms = terms_for(
                 source_state(call),
-                manifest,
+                found.manifest,
                 without_checksum=without_checksum,
                 of_another=of_another,
             )
-            name = word if is_file or not manifest else manifest.name
-            await restore_from(SnapshotFile(path, name, terms, fetched=not is_file))
+            await restore_from(SnapshotFile(found.path, found.name, terms, found.is_temporary))
 
     chosen = select_target()
     if snapshot_name is None and (last := completed_restore(chosen.state)):

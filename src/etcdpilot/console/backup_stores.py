@@ -11,7 +11,7 @@ import click
 
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.selecting import Callback, select_cluster
-from etcdpilot.libs.snapshot.values import Expected
+from etcdpilot.console.text import clean
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -19,6 +19,7 @@ from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.backups.unpacking import BackupInput
     from etcdpilot.libs.snapshot.bbolt import BoltFile
 
 
@@ -74,6 +75,7 @@ def is_path(word: str) -> bool:
     """Whether a snapshot is named by its path, and not as a backup in the store."""
     path = Path(word)
     is_file_name = path.exists() or (path.suffix == ".db" and "/" not in word)
+    is_file_name |= path.suffix in (".gz", ".tgz", ".xz", ".zst", ".bz2", ".zip", ".tar")
     return word != "latest" and (is_file_name or word.startswith(("/", "./", "../")))
 
 
@@ -91,35 +93,41 @@ class Finder:
         return find_where(self.file, self.state, self.url)
 
     @asynccontextmanager
-    async def snapshot(self, word: str) -> AsyncIterator[tuple[Path, Expected]]:
-        from etcdpilot.backups.checking import manifest_beside, snapshot_named
+    async def snapshot(self, word: str, *, quiet: bool = False) -> AsyncIterator[BackupInput]:
+        """As a plain file. Unless `quiet`, says on standard error how that was made."""
+        from etcdpilot.backups.checking import snapshot_at, snapshot_named
 
-        path = Path(word)
         if is_path(word):
-            yield path, Expected(manifest=manifest_beside(path))
-            return
-        where = self.where
-        async with snapshot_named(word, where.store, where.cluster) as (fetched, manifest):
-            yield fetched, Expected(manifest=manifest)
+            opening = snapshot_at(Path(word), word)
+        else:
+            where = self.where
+            opening = snapshot_named(word, where.store, where.cluster)
+        async with opening as found:
+            for note in () if quiet else found.notes:
+                click.echo(clean(f"{found.name}: {note}"), err=True)
+            yield found
 
 
 @contextmanager
-def opened_snapshot(path: Path) -> Iterator[BoltFile]:
+def opened_snapshot(snapshot: BackupInput) -> Iterator[BoltFile]:
     """Open the database in a snapshot. Raises Refused if there is none, or if it is damaged, even
     if this is noticed later."""
     from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 
+    name = snapshot.name
     try:
-        with BoltFile.open(path) as database:
+        with BoltFile.open(snapshot.path) as database:
             database.require_whole()
             yield database
     except OSError as error:
-        raise SpecError(f"{path} cannot be read.", why=error.strerror or str(error)) from None
+        raise SpecError(f"{name} cannot be read.", why=error.strerror or str(error)) from None
     except Corrupt as error:
         remedy = Remedy(
             "To see everything that is wrong with it, run:",
-            Command("backup verify {}", path, selects=False),
+            Command("backup verify {}", name, selects=False)
+            if is_path(name)
+            else Command("backup verify {}", name),
         )
         raise Refused(
-            f"{path} is not a snapshot of etcd, or it is damaged.", why=str(error), remedy=remedy
+            f"{name} is not a snapshot of etcd, or it is damaged.", why=str(error), remedy=remedy
         ) from None

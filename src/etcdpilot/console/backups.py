@@ -139,6 +139,8 @@ def verdict_text(name: str, verdict: Verdict) -> str:
     snapshot = verdict.snapshot
     if verdict.sound:
         what = "intact"
+    elif not verdict.was_read:
+        what = "not verified"
     else:
         what = "intact, but not the expected one" if verdict.intact else "DAMAGED"
     head = f"{mark(verdict.sound)} {clean(name)}: {what}"
@@ -158,6 +160,7 @@ def verdict_document(name: str, verdict: Verdict) -> dict[str, Any]:
         "name": name,
         "sound": verdict.sound,
         "intact": verdict.intact,
+        "was_read": verdict.was_read,
         "faults": [{"kind": fault.kind.value, "what": fault.what} for fault in verdict.faults],
         **fields_of(verdict, "notes", "size", "sha256"),
         "revision": snapshot and snapshot.current_revision,

@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.catalogue import is_copy
 from etcdpilot.observing.restoring import Terms, judged_source
 from etcdpilot.observing.users import ask_whether_enabled
 from etcdpilot.state.directory import StateFolder
@@ -32,8 +31,8 @@ RECOVER_QUORUM = "recover quorum"
 
 @dataclass(frozen=True, slots=True)
 class SnapshotFile:
-    """A snapshot file, and what it is checked against. If it was `fetched` from a store as a copy,
-    that is kept until the restore is complete."""
+    """A snapshot file, and what it is checked against. If it is a temporary copy that was `fetched`
+    from a store or unpacked, that is kept until the restore is complete."""
 
     path: Path
     name: str
@@ -73,7 +72,6 @@ class SnapshotRestore:
         if (
             self.snapshot is not None
             and self.snapshot.fetched
-            and is_copy(self.snapshot.path)
             and self.restore.source.path == str(self.snapshot.path.absolute())
         ):
             kept = keep_fetched(context.state, self.snapshot.path)

@@ -34,7 +34,7 @@ def diff(
 async def show_diff(
     finder: Finder, before: str, after: str, prefix: bytes, *, as_json: bool
 ) -> bool:
-    async with finder.snapshot(before) as (one, _), finder.snapshot(after) as (other, _):
+    async with finder.snapshot(before) as one, finder.snapshot(after) as other:
         with opened_snapshot(one) as older, opened_snapshot(other) as newer:
             found = views.Difference(older, newer, prefix)
             for line in found.json() if as_json else found.lines():

@@ -56,10 +56,11 @@ async def run_drill(
 
     chosen = find_cluster(finder)
     cluster = (chosen.wanted, chosen.state) if chosen is not None else None
-    async with finder.snapshot(name) as (path, recorded):
-        manifest = recorded.manifest
-        label = manifest.name if manifest is not None and not Path(name).exists() else name
-        found = await restore_as_test(path, label, manifest, cluster, etcd, members)
+    async with finder.snapshot(name) as snapshot:
+        manifest = snapshot.manifest
+        found = await restore_as_test(
+            snapshot.path, snapshot.name, manifest, cluster, etcd, members
+        )
         at = datetime.now(UTC)
         if found.holds and manifest is not None:
             await record_success(finder, name, manifest.proved(at))

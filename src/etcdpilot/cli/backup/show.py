@@ -56,12 +56,12 @@ def show(
 
 
 async def show_snapshot(finder: Finder, name: str, wanted: views.Wanted, *, as_json: bool) -> None:
-    async with finder.snapshot(name) as (path, recorded):
-        with opened_snapshot(path) as database:
+    async with finder.snapshot(name) as snapshot:
+        with opened_snapshot(snapshot) as database:
             lines = (
                 views.snapshot_json(database, wanted)
                 if as_json
-                else views.snapshot_lines(database, wanted, recorded.manifest)
+                else views.snapshot_lines(database, wanted, snapshot.manifest)
             )
             for line in lines:
                 click.echo(line)

@@ -9,6 +9,7 @@ import click
 
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
+from etcdpilot.console.advice import shown
 from etcdpilot.console.backup_stores import Finder, is_path, with_store
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
@@ -35,7 +36,10 @@ def verify(
     call: Invocation, url: str | None, names: tuple[str, ...], live: bool, cluster_id: str | None
 ) -> None:
     """Verify snapshots. This does not need etcd. Without a name, all backups of the cluster are
-    verified. Exits with 1 if one is damaged."""
+    verified. Exits with 1 if one is damaged or cannot be read.
+
+    FILE may be compressed, an archive, a copy of member/snap/db or a data directory.
+    """
     expected = Expected(cluster_id=parse_cluster_id(cluster_id))
     finder = Finder(call.file, call.state, url)
     found = asyncio.run(verify_all(finder, names, expected, live=live))
@@ -66,25 +70,26 @@ async def verify_all(
 
 
 async def verify_one(finder: Finder, name: str, expected: Expected, *, live: bool) -> Verdict:
-    from dataclasses import replace
-
     from etcdpilot.backups.checking import judge, judge_against_cluster
+    from etcdpilot.backups.unpacking import NoSnapshot
     from etcdpilot.workflows.backups import record_verdict
 
-    async with finder.snapshot(name) as (path, recorded):
-        wanted = replace(expected, manifest=recorded.manifest)
-        if not live:
-            verdict = await judge(path, wanted)
-            if recorded.manifest is not None and not is_path(name):
-                where = finder.where
-                record_verdict(
-                    where.chosen.state, where.store, recorded.manifest, sound=verdict.sound
-                )
-            return verdict
-        options = ExternalCluster()
-        chosen = choose_cluster(finder.file, finder.state, options)
-        async with opened(chosen, options) as context:
-            return await judge_against_cluster(path, context.connection, wanted)
+    try:
+        async with finder.snapshot(name, quiet=True) as snapshot:
+            if live:
+                options = ExternalCluster()
+                chosen = choose_cluster(finder.file, finder.state, options)
+                async with opened(chosen, options) as context:
+                    return await judge_against_cluster(snapshot, context.connection, expected)
+            verdict = await judge(snapshot, expected)
+    except NoSnapshot as error:
+        advice = " ".join(shown(error.advice).split())
+        was_read = error.fault.kind is not FaultKind.NOT_A_SNAPSHOT
+        return Verdict((error.fault,), notes=(advice,) if advice else (), was_read=was_read)
+    if snapshot.manifest is not None and not is_path(name):
+        where = finder.where
+        record_verdict(where.chosen.state, where.store, snapshot.manifest, sound=verdict.sound)
+    return verdict
 
 
 def parse_cluster_id(text: str | None) -> int | None:

@@ -213,8 +213,7 @@ async def restore_change(action: DashboardAction, cluster: WatchedCluster) -> As
     if not action.backup:
         yield restoring(cluster.root, None, RestoreOptions())
         return
-    async with snapshot_named(action.backup, cluster.store(), cluster.name) as (path, manifest):
-        snapshot = SnapshotFile(
-            path, manifest.name, terms_for(cluster.root, manifest), fetched=True
-        )
+    async with snapshot_named(action.backup, cluster.store(), cluster.name) as found:
+        terms = terms_for(cluster.root, found.manifest)
+        snapshot = SnapshotFile(found.path, found.name, terms, fetched=found.is_temporary)
         yield restoring(cluster.root, snapshot, RestoreOptions())

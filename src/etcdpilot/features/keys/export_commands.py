@@ -56,8 +56,8 @@ async def export_backup(where: KeyCluster, name: str, prefix: bytes, revision: i
     from etcdpilot.features.keys.backup_keys import lines_of_backup
 
     finder = Finder(where.file, where.state, os.environ.get("ETCDPILOT_BACKUPS") or None)
-    async with finder.snapshot(name) as (path, _):
-        with opened_snapshot(path) as database:
+    async with finder.snapshot(name) as snapshot:
+        with opened_snapshot(snapshot) as database:
             await print_export(lines_of_backup(database, prefix, revision))
 
 

@@ -242,6 +242,7 @@ class Verdict:
     same_cluster: bool | None = None  # None: not asked, or the file does not show it
     notes: tuple[str, ...] = ()  # what could not be compared, and why
     keys_compared: KeysCompared = KeysCompared.NOT
+    was_read: bool = True  # False: it is missing, or of an unknown format, and so may be intact
 
     @property
     def sound(self) -> bool:

@@ -170,9 +170,10 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     from etcdpilot.workflows.backups import restore_as_test, store_of
 
     store = store_of(cluster.wanted, cluster.root)
-    async with snapshot_named("latest", store, cluster.wanted.name) as (path, manifest):
-        place = (cluster.wanted, cluster.root)
-        found = await restore_as_test(path, manifest.name, manifest, place)
+    async with snapshot_named("latest", store, cluster.wanted.name) as backup:
+        manifest, place = backup.manifest, (cluster.wanted, cluster.root)
+        assert manifest is not None
+        found = await restore_as_test(backup.path, manifest.name, manifest, place)
         if found.holds:
             await mark_proved(store, manifest.proved(now()))
             text = f"{manifest.name} was restored in {found.seconds:.1f} s, with all its keys"

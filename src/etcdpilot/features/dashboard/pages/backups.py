@@ -27,8 +27,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
+    from etcdpilot.backups.unpacking import BackupInput
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.snapshot.values import Manifest
@@ -146,10 +145,10 @@ async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> P
         from etcdpilot.backups.checking import snapshot_named
 
         async with (
-            snapshot_named(name, cluster.store(), cluster.name) as (path, _),
+            snapshot_named(name, cluster.store(), cluster.name) as snapshot,
             cluster.connected() as context,
         ):
-            return await compare(path, context.connection.client())
+            return await compare(snapshot, context.connection.client())
 
     found = await cluster.questions.ask(("backup", name), find_out)
     command = Command("backup show {}", name)
@@ -185,9 +184,9 @@ async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> P
     return Page(f"Backup {name}", [("backup", body)], document, command)
 
 
-async def compare(path: Path, client: CoreClient) -> BackupChanges:
+async def compare(snapshot: BackupInput, client: CoreClient) -> BackupChanges:
     """By the revisions at which keys were changed last. No value is read."""
-    kept = await asyncio.to_thread(revisions_of, path)
+    kept = await asyncio.to_thread(revisions_of, snapshot)
     present: dict[bytes, int] = {}
     async for kv in client.kv.scan(keys_only=True):
         present[kv.key] = kv.mod_revision
@@ -201,12 +200,12 @@ async def compare(path: Path, client: CoreClient) -> BackupChanges:
     )
 
 
-def revisions_of(path: Path) -> dict[bytes, int]:
+def revisions_of(snapshot: BackupInput) -> dict[bytes, int]:
     from etcdpilot.console.backup_stores import opened_snapshot
     from etcdpilot.libs.snapshot.mvcc import live_names
     from etcdpilot.libs.snapshot.records import revision_of
 
-    with opened_snapshot(path) as database:
+    with opened_snapshot(snapshot) as database:
         found = live_names(database)
     return {key: revision_of(name)[0] for key, name in found.items() if key}
 

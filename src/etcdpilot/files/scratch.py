@@ -1,0 +1,43 @@
+"""Private temporary directories for large files with secrets."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+PREFIX = "etcdpilot-scratch-"
+IN_USE = "in-use"  # exists only once the directory is locked
+DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+@contextmanager
+def scratch_folder() -> Iterator[Path]:
+    """An empty directory in $TMPDIR that is deleted afterwards. If the process is killed, the next
+    call deletes it."""
+    delete_abandoned()
+    folder = Path(tempfile.mkdtemp(prefix=PREFIX))
+    lock = os.open(folder, DIRECTORY)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        (folder / IN_USE).mkdir(mode=0o700)
+        yield folder / IN_USE
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+        os.close(lock)
+
+
+def delete_abandoned() -> None:
+    for mark in Path(tempfile.gettempdir()).glob(f"{PREFIX}*/{IN_USE}"):
+        with suppress(OSError):
+            lock = os.open(mark.parent, DIRECTORY)
+            try:
+                if os.fstat(lock).st_uid == os.geteuid():
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    shutil.rmtree(mark.parent)
+            finally:
+                os.close(lock)

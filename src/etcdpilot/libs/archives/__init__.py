@@ -1,0 +1,1 @@
+"""Finds etcd's data in compressed files and archives."""
