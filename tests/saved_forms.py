@@ -1,4 +1,4 @@
-"""Forms in which people save files of certificates and keys."""
+"""Forms in which people save texts, and files of certificates and keys."""
 
 from __future__ import annotations
 
@@ -6,7 +6,19 @@ import base64
 import re
 import textwrap
 
+import trustme
+
 BOM = b"\xef\xbb\xbf"
+
+
+def write_client_files(ca, certificate, key):
+    """A new CA, and a certificate with its key. Returns the certificate."""
+    authority = trustme.CA()
+    leaf = authority.issue_cert("localhost")
+    authority.cert_pem.write_to_path(ca)
+    leaf.cert_chain_pems[0].write_to_path(certificate)
+    leaf.private_key_pem.write_to_path(key)
+    return leaf.cert_chain_pems[0].bytes()
 
 
 def blocks_of(pem):
@@ -35,4 +47,17 @@ BROKEN = {
     "one line": lambda pem: pem.replace(b"\n", b" "),
     "joined": lambda pem: b"".join(each.rstrip() for each in blocks_of(pem)) + b"# end",
     "der": as_der,
+}
+
+# Any text file, from a text with \n as its line ends.
+TEXTS = {
+    "clean": lambda text: text.encode(),
+    "byte-order mark": lambda text: text.encode("utf-8-sig"),
+    "crlf": lambda text: text.replace("\n", "\r\n").encode(),
+    "cr": lambda text: text.replace("\n", "\r").encode(),
+    "notepad": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
+    "powershell": lambda text: ("\ufeff" + text.replace("\n", "\r\n")).encode("utf-16-le"),
+    "utf-16, big-endian": lambda text: ("\ufeff" + text).encode("utf-16-be"),
+    "utf-16 without a mark": lambda text: text.encode("utf-16-le"),
+    "utf-32": lambda text: ("\ufeff" + text).encode("utf-32-le"),
 }

@@ -10,12 +10,14 @@ from typing import Any
 
 import click
 
+from docs.generate.input_limits import INNER_LIMITS, INPUT_LIMITS
 from docs.generate.texts import EXIT_CODES, TROUBLESHOOTING, VARIABLES
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.schema_document import json_schema
 from etcdpilot.model.codes.codes import FINDINGS, PROMISES, Explanation
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.lint_codes import LINT_FINDINGS
+from etcdpilot.model.inputs import INPUT_KINDS
 from etcdpilot.observing.causes import CAUSES
 
 Schema = dict[str, Any]
@@ -29,6 +31,7 @@ def write_reference(folder: Path) -> None:
         "commands.md": commands_page(),
         "cluster-file.md": cluster_file_page(json_schema()),
         "environment.md": environment_page(),
+        "input-limits.md": input_limits_page(),
         "codes.md": codes_page(),
         "troubleshooting.md": troubleshooting_page(),
     }
@@ -218,6 +221,17 @@ def environment_page() -> str:
 
 
 # What messages mean
+
+
+def input_limits_page() -> str:
+    rows = [
+        (kind.noun, kind.given_as, kind.largest_text, f"{kind.deepest} levels" * bool(kind.deepest))
+        for kind in INPUT_KINDS
+    ]
+    return INPUT_LIMITS.format(
+        files=table(("input", "given as", "size", "nesting"), rows),
+        within=table(("what", "limit"), [(what, f"{most:,}") for what, most in INNER_LIMITS]),
+    )
 
 
 def codes_page() -> str:

@@ -242,7 +242,7 @@ class TestProblems:
             "  ssh: {port: 70000, host-keys: none}\n"
             "  paths: {data: /var/lib}\n"
             "  service: {settings: {ExecStart: /bin/true}}\n"
-            "tls: {lifetime: {leaf: 1 year}}\n"
+            "tls: {lifetime: {leaf: 1 yaer}}\n"
             "members:\n"
             "  - {name: a, host: 10.0.0.300}\n"
             "  - {name: b}\n"
@@ -304,11 +304,11 @@ class TestProblems:
             ("name: \x1b[31m", "1:7", "control character"),
             ("name: \ud800", "1:7", "broken Unicode"),
             ("name: *nothing", "1:7", "is not defined before this place"),
-            ("<<: {name: a}", "1:1", "merge keys"),
+            ("<<: a", "1:5", "needs a mapping"),
             ("? [a]\n: b", "1:3", "one word"),
             ("a: " + "[" * 200, "1:24", "levels deep"),
             ("a: &a [*a]", "1:8", "levels deep"),
-            ("x" * 1_000_001, "1:1", "longer than"),
+            ("x" * (2**20 + 1), "1:1", "longer than"),
         ],
     )
     def test_invalid_yaml_is_reported_as_one_problem_with_its_line(
@@ -354,7 +354,7 @@ class TestProblems:
         (tmp_path / "binary").write_bytes(b"\xff\xfe\x00")
         for name, said in (
             ("missing.yaml", "No such file"),
-            ("binary", "not UTF-8"),
+            ("binary", "not UTF-16"),
             (".", "directory"),
         ):
             with pytest.raises(SpecError) as caught:
@@ -372,7 +372,7 @@ class TestProblems:
             ("hosts: {ssh: {host-keys: accept_new}}", "Did you mean accept-new?"),
             ("hosts: {paths: {tls: /x}}", "use tls.directory"),
             ("tls: {key: rsa-1024}", "is not one of ecdsa-p256"),
-            ("hosts: {service: {sandbox: yes}}", "should be true or false, not 'yes'"),
+            ("hosts: {service: {sandbox: ja}}", "should be true or false, not 'ja'"),
             ("backup: [a]", "should be a mapping of keys to values, not a list"),
             ("hosts: {service: {settings: {Environment: A=b}}}", "use etcd.options"),
             ("hosts: {service: {settings: {After: x}}}", "[Service] section"),

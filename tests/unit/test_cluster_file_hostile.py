@@ -6,6 +6,7 @@ import copy
 import json
 import random
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, get_args
 
 import pytest
@@ -305,6 +306,10 @@ def text_of(document: Any) -> str:
     return json.dumps(document)
 
 
+# Allowed in O, OU, ST and L, which are written only into certificates.
+OF_COMPANIES = str.maketrans("", "", "&'()")
+
+
 def texts(value: Any) -> Iterator[str]:
     match value:
         case dict():
@@ -312,6 +317,8 @@ def texts(value: Any) -> Iterator[str]:
                 yield key
                 if key == "grants":  # etcd writes "\0" for a range without an end
                     inner = [[part for part in grant if part != "\0"] for grant in inner]
+                if key == "parts":
+                    inner = [[part, text.translate(OF_COMPANIES)] for part, text in inner]
                 yield from texts(inner)
         case list():
             for inner in value:
@@ -392,6 +399,11 @@ def test_a_hostile_value_is_refused_in_every_field_by_name(
     place: int, sample: Any, path: Path
 ) -> None:
     for hostile in some(HOSTILE, place):
+        is_of_company = path[-2:-1] == ("subject",) and path[-1] in ("O", "OU", "ST", "L")
+        if is_of_company and hostile.translate(OF_COMPANIES) != hostile:
+            with suppress(SpecError):
+                assert_harmless(resolve(text_of(with_value(path, hostile, sample))))
+            continue
         if ".." in hostile and names_local_file(path):
             assert_harmless(resolve(text_of(with_value(path, hostile, sample))))
             continue

@@ -17,6 +17,7 @@ from etcdpilot.features.confd.running import tls_of
 from etcdpilot.features.confd.settings import CommandLine, UsageError, read_flags, read_settings
 from etcdpilot.features.confd.values import ConfdSettings
 from etcdpilot.model.errors import SpecError
+from tests.saved_forms import write_client_files
 
 
 def settings(
@@ -105,12 +106,11 @@ def test_all_certificates_of_an_external_cluster_file_are_used(
 
 def test_renewed_certificates_are_read_again(tmp_path: Path) -> None:
     ca, certificate, key = paths = [str(tmp_path / name) for name in ("ca", "cert", "key")]
-    for path in paths:
-        Path(path).write_text("old")
+    write_client_files(*paths)
     wanted = ConfdSettings(client_cakeys=ca, client_cert=certificate, client_key=key)
     tls = tls_of(wanted)
-    Path(certificate).write_text("new")
-    assert tls is not None and tls.read_again().cert == b"new"
+    renewed = write_client_files(*paths)
+    assert tls is not None and tls.read_again().cert == renewed
     Path(ca).unlink()
     with pytest.raises(SpecError, match=f"{ca} cannot be read"):
         tls_of(wanted)

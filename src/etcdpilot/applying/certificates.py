@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, assert_never
 from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.signing import kept_key, opened, seal, signer_pair
 from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.reading import UnreadableFile, read_bytes
 from etcdpilot.model.errors import SpecError, StalePlanError
+from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, KeyKind
 from etcdpilot.model.spec.cluster import ClusterSpec, Profile
 from etcdpilot.model.spec.files import (
@@ -231,10 +233,10 @@ def take_operator(given: GivenFiles, context: StepContext) -> None:
 
 def read(path: Path) -> bytes:
     try:
-        return path.read_bytes()
-    except OSError as error:
+        return read_bytes(path, PEM_FILE)
+    except UnreadableFile as error:
         raise StalePlanError(
             f"{path} cannot be read any more.",
-            why=f"{error.strerror}.",
+            why=error.why,
             remedy="Run the same command again. It checks the new files.",
         ) from None

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.rollback import as_it_is
 from etcdpilot.applying.trust import anchors, listeners
+from etcdpilot.files.pem_files import read_pem
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
@@ -58,7 +59,7 @@ def authorities_of(role: str, context: StepContext) -> bytes:
     if role == "peer" and given is None:
         return anchors(peer_authority(context.wanted), context)
     path = state.root / given.of("peer_ca") if given and role == "peer" else state.client_ca
-    return path.read_bytes() if path.exists() else b""
+    return read_pem(path) if path.exists() else b""
 
 
 async def replace_and_prove(

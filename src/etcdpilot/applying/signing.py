@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.pem_files import read_pem
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.plans.plans import Plan
@@ -71,6 +71,6 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
 def read(path: str, *, is_key: bool = False) -> str:
     try:
         require_trusted(Path(path), "The file of the signing authority", there=True)
-        return clean_pem(Path(path).read_bytes(), path, is_key=is_key).decode()
+        return read_pem(path, is_key=is_key).decode()
     except OSError as error:
         raise SpecError(f"{path} cannot be read.", why=f"{error.strerror}.") from None

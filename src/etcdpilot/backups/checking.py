@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
@@ -24,11 +23,13 @@ from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.backups.unpacking import BackupInput, readable
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.files.reading import UnreadableFile, parse_json, read_text
 from etcdpilot.libs.snapshot.bbolt import PAGE_SIZES
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import BACKUP_MANIFEST
 
 WITHOUT_CHECKSUM = (
     "It has no checksum, like a copy of member/snap/db. Damage inside a value cannot be seen, and the newest writes "
@@ -67,10 +68,10 @@ def manifest_beside(path: Path) -> Manifest | None:
     """None if it is missing; SpecError if the file is not a manifest."""
     beside = manifest_path(path)
     try:
-        return Manifest.from_json(json.loads(beside.read_bytes()))
-    except OSError:
+        return Manifest.from_json(parse_json(read_text(beside, BACKUP_MANIFEST), BACKUP_MANIFEST))
+    except UnreadableFile:
         return None
-    except (ValueError, RecursionError) as error:
+    except ValueError as error:
         raise SpecError(f"{beside} is not a manifest.", why=str(error)) from None
 
 

@@ -29,6 +29,7 @@ from etcdpilot.backups.interface import (
     StoreFailed,
     require_name,
 )
+from etcdpilot.files.pem_files import read_pem
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
 
 # S3 allows 10,000 parts, so a file can have 80 GiB. Four parts at once need 32 MiB of memory.
@@ -305,7 +306,7 @@ def _client_options(options: ObjectStoreOptions, limit: timedelta) -> dict[str, 
     if options.endpoint.startswith("http://"):
         client["allow_http"] = True
     if options.ca_file:
-        client["root_certificate"] = options.ca_file.read_bytes()
+        client["root_certificate"] = read_pem(options.ca_file)
     return client
 
 

@@ -13,7 +13,9 @@ from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.object_store import ObjectStore, ObjectStoreOptions
 from etcdpilot.files.permissions import require_private
+from etcdpilot.files.reading import read_text
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import CREDENTIALS
 
 IN_QUERY = (
     "endpoint",
@@ -90,13 +92,13 @@ def read_credentials(path: Path) -> ObjectStoreOptions:
     parser = configparser.ConfigParser(interpolation=None)
     try:
         require_private(path, "the credentials")
-        parser.read_string(path.read_text(encoding="utf-8"))
+        parser.read_string(read_text(path, CREDENTIALS))
         section = parser["default"]
     except OSError as error:
         raise SpecError(
             f"The credentials in {path} could not be read.", why=error.strerror or str(error)
         ) from None
-    except (configparser.Error, KeyError, UnicodeDecodeError):
+    except (configparser.Error, KeyError):
         # The parser's own message could contain a secret.
         raise SpecError(
             f"{path} is not a credentials file.", remedy="It must begin with the line `[default]`."

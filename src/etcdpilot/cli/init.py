@@ -39,8 +39,12 @@ def init(
     A host may be written as NAME=USER@HOST:PORT, with the port of SSH.
     """
     from etcdpilot.clusterfile.write import init_file
+    from etcdpilot.model.etcd.typed_releases import completed
 
-    version = etcd_version or str(release_for(etcd_dir))
+    version = completed(etcd_version) if etcd_version else str(release_for(etcd_dir))
+    if etcd_version and etcd_dir and version not in etcd_version:  # only the line was named
+        there = release_for(etcd_dir)
+        version = str(there) if there.line == Version.parse(version).line else version
     text = init_file(
         hosts,
         name=name,

@@ -24,9 +24,12 @@ def journal(call: Invocation, last: int) -> None:
     from etcdpilot.console.journal import journal_line
     from etcdpilot.workflows.history import history_of
 
-    history = history_of(call.select_cluster(needs_hosts=False).state)
+    chosen = call.select_cluster(needs_hosts=False)
+    history = history_of(chosen.state)
     if call.wants_json:
         click.echo(json.dumps([asdict(entry) for entry in history.entries[-last:]], indent=2))
     else:
         lines = (journal_line(*step) for step in history.steps[-last:])
         click.echo("\n".join(lines) or "Nothing was done yet.")
+        for warning in () if history.steps else chosen.warnings:  # no plan has shown them yet
+            click.echo(f"! {warning}", err=True)

@@ -150,6 +150,13 @@ def check_tls(file: schema.ClusterFile, document: Document, report: Report) -> N
             ("tls", "lifetime", "leaf"),
             f"the certificates would be valid longer than their authority; {shorter}",
         )
+    for key, field in (("leaf", "leaf_lifetime"), ("ca", "authority_lifetime")):
+        minutes = document["tls"][field] // 60
+        if minutes <= 120:  # ten years, if months were meant
+            report.warn(
+                ("tls", "lifetime", key),
+                f"is {minutes} minutes, because m means minutes; for months, write `{minutes} months`",
+            )
     country = dict(document["tls"]["subject"]["parts"]).get("C", "US")
     if len(country) != 2 or not country.isascii():
         report.error(

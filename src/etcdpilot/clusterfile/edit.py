@@ -19,13 +19,13 @@ from etcdpilot.clusterfile.defaults import listen_address
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.yamltree import Value, read_tree
 from etcdpilot.libs.yaml_text import (
-    LOADER,
     Setting,
     cut_flow,
     cut_lines,
     end_of,
     flow,
     insert_line,
+    root_of,
     set_key,
     value_of,
     with_value,
@@ -60,7 +60,7 @@ def remove_member(
     """The file without that member; comments around its entry stay, those within it go."""
     spec = load(text, file_name, folder).spec
     place = _position(text, name, file_name)
-    if len(value_of(_root(text), "members").value) == 1:
+    if len(value_of(root_of(text), "members").value) == 1:
         remedy = Remedy("To stop the cluster, run:", Command("down"))
         raise SpecError(
             f"{name} is the only member of {file_name}.",
@@ -103,7 +103,7 @@ def set_member(
     def wanted(value: Any) -> None:
         _assign(value["members"][place], key, setting)
 
-    node = value_of(value_of(_root(text), "members"), place)
+    node = value_of(value_of(root_of(text), "members"), place)
     return _edited(text, set_key(text, node, key, setting), wanted, file_name, folder)
 
 
@@ -111,7 +111,7 @@ def set_host(text: str, name: str, host: str, *, file_name: str, folder: str) ->
     """The file with another machine for one member. URLs that name the old one, as `adopt` writes
     them, name the new one."""
     load(text, file_name, folder)
-    entry = value_of(value_of(_root(text), "members"), _position(text, name, file_name))
+    entry = value_of(value_of(root_of(text), "members"), _position(text, name, file_name))
     old = value_of(entry, "host")
     text = set_member(text, name, "host", host, file_name=file_name, folder=folder)
     for key, urls in entry.value:
@@ -137,7 +137,7 @@ def move_member(text: str, name: str, host: str, *, file_name: str, folder: str)
     """The file with another address for one member. If etcd's address is not the one to log in to,
     only etcd's changes."""
     load(text, file_name, folder)
-    entry = value_of(value_of(_root(text), "members"), _position(text, name, file_name))
+    entry = value_of(value_of(root_of(text), "members"), _position(text, name, file_name))
     if value_of(entry, "address") is None:
         return set_member(text, name, "host", host, file_name=file_name, folder=folder)
     login = value_of(entry, "host")
@@ -154,7 +154,7 @@ def set_version(
     The present text may be invalid for its version. An option that the new release does not have
     stays in the file, and the new text is refused because of it.
     """
-    root = _root(text)
+    root = root_of(text)
     etcd = value_of(root, "etcd")
     # If it is not a release, the loader reports the problem.
     release = Version.parse(version) if RELEASE.fullmatch(version) else None
@@ -179,7 +179,7 @@ def set_source_directory(
 ) -> str:
     """The file with another etcd.source.directory. Raises SpecError if it names another kind of
     source."""
-    etcd = value_of(_root(text), "etcd")
+    etcd = value_of(root_of(text), "etcd")
     source = value_of(etcd, "source") if isinstance(etcd, yaml.MappingNode) else None
     if isinstance(etcd, yaml.MappingNode) and source is None:
 
@@ -227,16 +227,16 @@ def set_backup(
 
     new = text
     for key, setting in settings.items():
-        section = value_of(_root(new), "backup")
+        section = value_of(root_of(new), "backup")
         if isinstance(section, yaml.MappingNode) and isinstance(
             value_of(section, key), yaml.CollectionNode
         ):
             new = set_key(new, section, key, None)
-            section = value_of(_root(new), "backup")
+            section = value_of(root_of(new), "backup")
         if isinstance(section, yaml.MappingNode):
             new = set_key(new, section, key, setting)
         else:
-            new = set_key(new, _root(new), "backup", {key: setting})
+            new = set_key(new, root_of(new), "backup", {key: setting})
     return _edited(text, new, wanted, file_name, folder)
 
 
@@ -256,16 +256,16 @@ def remove_schedule(
     """The file without `schedule` or `on-members` in its section `backup`, and without this section
     if it is empty then."""
     path: tuple[str | int, ...] = ("backup", key)
-    if _at(_root(text), path) is None:
+    if _at(root_of(text), path) is None:
         return text
-    while len(path) > 1 and len(_at(_root(text), path[:-1]).value) == 1:
+    while len(path) > 1 and len(_at(root_of(text), path[:-1]).value) == 1:
         path = path[:-1]
     *places, last = path
 
     def wanted(value: Any) -> None:
         del _at_value(value, tuple(places))[last]
 
-    new = set_key(text, _at(_root(text), tuple(places)), str(last), None)
+    new = set_key(text, _at(root_of(text), tuple(places)), str(last), None)
     return _edited(text, new, wanted, file_name, folder)
 
 
@@ -302,20 +302,20 @@ def _translate(text: str, path: Path, release: Version | None) -> str:
     for old in sorted(before.keys() - after.keys()):
         new = next((key for key in after.keys() - before.keys() if after[key] == before[old]), None)
         if new is not None:
-            key = next(key for key, _ in _at(_root(text), path).value if key.value == old)
+            key = next(key for key, _ in _at(root_of(text), path).value if key.value == old)
             text = text[: key.start_mark.index] + new + text[key.end_mark.index :]
             before[new] = before.pop(old)
     for key, setting in after.items():
         if before.get(key) != setting:
-            text = set_key(text, _at(_root(text), path), key, setting)
+            text = set_key(text, _at(root_of(text), path), key, setting)
     # This comes last, because a block without keys is no longer a mapping.
     for key in sorted(before.keys() - after.keys()):
-        text = set_key(text, _at(_root(text), path), key, None)
+        text = set_key(text, _at(root_of(text), path), key, None)
     return text
 
 
 def _options_at(text: str, path: Path) -> dict[str, Any]:
-    return {key.value: value.value for key, value in _at(_root(text), path).value}
+    return {key.value: value.value for key, value in _at(root_of(text), path).value}
 
 
 def _translated(options: dict[str, Any], release: Version | None) -> dict[str, Any]:
@@ -350,19 +350,15 @@ def _edited(text: str, new: str, wanted: Callable[[Any], None], file_name: str, 
 
 
 def _position(text: str, name: str, file_name: str) -> int:
-    members = value_of(_root(text), "members").value
+    members = value_of(root_of(text), "members").value
     names = [value_of(member, "name").value for member in members]
     if name not in names:
         raise SpecError(f"{file_name} has no member {name!r}.", why=f"It has {', '.join(names)}.")
     return names.index(name)
 
 
-def _root(text: str) -> Any:
-    return yaml.compose(text, LOADER)
-
-
 def _insert_item(text: str, member: Mapping[str, Setting]) -> str:
-    members = value_of(_root(text), "members")
+    members = value_of(root_of(text), "members")
     last = members.value[-1]
     if members.flow_style:
         end = end_of(last)
@@ -375,7 +371,7 @@ def _insert_item(text: str, member: Mapping[str, Setting]) -> str:
 
 
 def _remove_item(text: str, place: int) -> str:
-    members = value_of(_root(text), "members")
+    members = value_of(root_of(text), "members")
     parts = [(member.start_mark.index, end_of(member)) for member in members.value]
     return cut_flow(text, parts, place) if members.flow_style else cut_lines(text, *parts[place])
 

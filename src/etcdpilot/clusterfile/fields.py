@@ -17,7 +17,7 @@ from datetime import timedelta
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import mention
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.spec.backups import LONGEST, duration_of, plain_schedule
 
 NAME = re.compile(r"[a-z0-9]([a-z0-9._-]{0,61}[a-z0-9])?")
 LABEL = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?")
@@ -45,8 +45,6 @@ STORE = re.compile(
 RELEASE = re.compile(r"v?[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}")
 PUBLISHED = "published"  # the digest is in the SHA256SUMS file next to the archive
 LOCAL_PATH_MARKS = frozenset(" ._-+@=,:/~()")
-DURATION = re.compile(r"([0-9]{1,7})(y|w|d|h|m)")
-DURATION_UNITS = {"y": 365 * 24 * 60, "w": 7 * 24 * 60, "d": 24 * 60, "h": 60, "m": 1}  # minutes
 SYSTEM_DIRECTORIES = frozenset(
     """/bin /boot /dev /etc /home /lib /lib64 /media /mnt /opt /proc /root /run /sbin /srv /sys /tmp /usr /var
     /etc/ssl /etc/ssl/certs /etc/systemd /etc/systemd/system /usr/bin /usr/lib /usr/local /usr/local/bin /usr/sbin
@@ -136,7 +134,9 @@ def certificate_name(text: str) -> str:
 
 def url(text: str) -> str:
     """A URL of a member: scheme, host and port, nothing more; canonical as etcd prints it."""
-    if printable(text).count(":") > 2 and "[" not in text:
+    if "," in printable(text):
+        raise ValueError(f"{shown(text)} contains a comma; write one URL for each item of the list")
+    if text.count(":") > 2 and "[" not in text:
         raise ValueError(
             f"{shown(text)} contains an IPv6 address without brackets; write https://[fd00::10]:2380"
         )
@@ -326,7 +326,12 @@ def member_id(text: str) -> str:
 
 def version(text: str) -> str:
     """A release, canonical: `3.5.30`. 3.10 is neither 3.1 nor 3.10.0."""
-    _matched(RELEASE, text, "a release of etcd", "write all three numbers, such as 3.5.30")
+    example = "3.5.30"
+    if not RELEASE.fullmatch(text):
+        from etcdpilot.model.etcd.typed_releases import completed
+
+        example = completed(text) if RELEASE.fullmatch(completed(text)) else example
+    _matched(RELEASE, text, "a release of etcd", f"write all three numbers, such as {example}")
     return str(Version.parse(text))
 
 
@@ -343,8 +348,7 @@ def store(text: str) -> str:
 
 
 def schedule(text: str) -> str:
-    interval_of(text)
-    return text
+    return plain_schedule(text)
 
 
 def recovery_key(text: str) -> str:
@@ -367,13 +371,18 @@ def digest(text: str) -> str:
     )
 
 
-def subject_part(text: str) -> str:
+def organisation(text: str) -> str:
+    """Such as AT&T. Unlike a common name, it is never the name of a user or the value of a flag."""
+    return subject_part(text, " .,_-+/@:&'()")
+
+
+def subject_part(text: str, marks: str = " .,_-+/@:") -> str:
     """A part of a certificate's subject: letters of any language, digits, spaces and plain
     marks."""
     printable(text)
     good = text.strip() == text != "" and len(text) <= 64
-    if not good or not all(character.isalnum() or character in " .,_-+/@:" for character in text):
-        rule = "use up to 64 letters, digits, spaces and . , _ - + / @ :"
+    if not good or not all(character.isalnum() or character in marks for character in text):
+        rule = f"use up to 64 letters, digits, spaces and {' '.join(marks[1:])}"
         raise ValueError(f"{shown(text)} is not allowed in a subject; {rule}")
     return text
 
@@ -388,15 +397,13 @@ def key_text(text: str) -> str:
 
 
 def duration(text: str) -> timedelta:
-    """`10y`, `90d`, `12h`: years of 365 days, weeks, days, hours, minutes; at most a hundred
-    years."""
-    found = DURATION.fullmatch(text)
-    if not found or not int(found[1]):
+    """`10y`, `90 days`, `1h30m`; at most a hundred years."""
+    length = duration_of(text)
+    if not length:
         raise ValueError(f"{shown(text)} is not a duration; write 10y, 90d, 12h or 30m")
-    minutes = int(found[1]) * DURATION_UNITS[found[2]]
-    if minutes > 100 * DURATION_UNITS["y"]:
+    if length > LONGEST:
         raise ValueError(f"{shown(text)} is longer than a hundred years")
-    return timedelta(minutes=minutes)
+    return length
 
 
 def setting_value(text: str) -> str:

@@ -6,6 +6,7 @@ ClusterSpec.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path as FilePath
 
 from pydantic import ValidationError
@@ -25,11 +26,12 @@ from etcdpilot.clusterfile.partial_parse import parse_readable_part
 from etcdpilot.clusterfile.report import Path, Report, path_text
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.clusterfile.yamltree import NotYaml, YamlTree, read_tree
-from etcdpilot.files.reading import folder_of
+from etcdpilot.files.reading import folder_of, read_text
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.etcd.releases import warnings_when_building
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.inputs import CLUSTER_FILE
 
 SCHEMA_HINT = (
     Command("schema")
@@ -41,17 +43,7 @@ SCHEMA_HINT = (
 
 def load_file(path: str | FilePath) -> Loaded:
     """Load the file at `path`. Raises SpecError if it cannot be read, or with all its problems."""
-    try:
-        data = FilePath(path).read_bytes()
-    except OSError as error:
-        raise SpecError(
-            f"{path} cannot be read.", why=error.strerror or str(error), remedy=SCHEMA_HINT
-        ) from error
-    try:
-        text = data.decode()
-    except UnicodeDecodeError as error:
-        where = f"byte {error.start} is not UTF-8"
-        raise SpecError(f"{path} is not a text file.", why=where, remedy=SCHEMA_HINT) from error
+    text = read_text(FilePath(path), replace(CLUSTER_FILE, trusted_as=""))
     return load(text, FilePath(path).name, str(folder_of(FilePath(path))))
 
 

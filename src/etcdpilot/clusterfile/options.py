@@ -9,7 +9,7 @@ from etcdpilot.clusterfile.defaults import Document
 from etcdpilot.clusterfile.managed_options import why_option_is_owned
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.etcd.etcd_options import option, why_unavailable
-from etcdpilot.model.etcd.etcd_values import check_together, check_value
+from etcdpilot.model.etcd.etcd_values import check_together, check_value, why_not_meant
 from etcdpilot.model.etcd.versions import Version
 
 Options = dict[str, str]
@@ -63,6 +63,8 @@ def checked(options: Options, path: Path, version: Version | None, report: Repor
             good[key] = canonical(key, text, version)
         except ValueError as error:
             report.error((*path, key), str(error))
+        if why := why_not_meant(key, good.get(key, "")):
+            report.warn((*path, key), why)
     return good
 
 

@@ -30,6 +30,7 @@ from etcdpilot.clusterfile.sections import (
     MemberId,
     Name,
     OptionValue,
+    Organisation,
     OwnDirectory,
     PackageName,
     Port,
@@ -47,6 +48,7 @@ from etcdpilot.clusterfile.sections import (
     as_map,
     as_package,
     optional,
+    split_at_commas,
 )
 from etcdpilot.clusterfile.sections import SshSection as SshSection
 from etcdpilot.clusterfile.sections import hyphened as hyphened
@@ -202,11 +204,11 @@ class SubjectSection(Section):
     CN: SubjectPart | None = optional(
         "Common name of the members' certificates. Default: the name of the member."
     )
-    O: SubjectPart | None = optional("Organisation.")  # noqa: E741
-    OU: SubjectPart | None = optional("Organisational unit.")
+    O: Organisation | None = optional("Organisation.")  # noqa: E741
+    OU: Organisation | None = optional("Organisational unit.")
     C: SubjectPart | None = optional("Country, two letters.")
-    ST: SubjectPart | None = optional("State or province.")
-    L: SubjectPart | None = optional("Locality.")
+    ST: Organisation | None = optional("State or province.")
+    L: Organisation | None = optional("Locality.")
 
 
 class TlsFilesSection(Section):
@@ -398,7 +400,9 @@ class AccessSection(Section):
     """How to reach a cluster whose hosts etcdpilot does not manage. Only with `hosts.kind:
     external`, and instead of `members`."""
 
-    endpoints: list[Url] = Field(min_length=1, description="Client URLs of the members.")
+    endpoints: Annotated[list[Url], BeforeValidator(split_at_commas)] = Field(
+        min_length=1, description="Client URLs of the members."
+    )
     cacert: LocalPath | None = optional(
         "CA certificate of the servers. Default: the authorities of the system."
     )

@@ -12,14 +12,16 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 
 from etcdpilot.clusterfile import fields
 
+FLAGS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+
 
 def hyphened(field: str) -> str:
     return field.replace("_", "-")
 
 
 def read_flag(value: Any) -> Any:
-    # Only these two, as in YAML 1.2. `yes`, `on` and `off` may be meant as text, as in `mode: off`.
-    return {"true": True, "false": False}.get(value, value) if isinstance(value, str) else value
+    # Only for keys that are true or false. Elsewhere `off` is a text, as in `mode: off`.
+    return FLAGS.get(value.lower(), value) if isinstance(value, str) else value
 
 
 def read_port(value: Any) -> Any:
@@ -38,6 +40,14 @@ def joined(value: Any) -> Any:
     """A list of texts in the form that etcd expects: joined by commas."""
     if isinstance(value, list) and all(isinstance(item, str) for item in value):
         return ",".join(value)
+    return value
+
+
+def split_at_commas(value: Any) -> Any:
+    """etcdctl and etcd take several URLs in one text."""
+    texts = [value] if isinstance(value, str) else value
+    if isinstance(texts, list) and all(isinstance(text, str) for text in texts):
+        return [part.strip() for text in texts for part in text.split(",")]
     return value
 
 
@@ -86,6 +96,7 @@ CertificateFile = Annotated[str, AfterValidator(fields.file_name_or_path)]
 Word = Annotated[str, AfterValidator(fields.word)]
 PackageName = Annotated[str, AfterValidator(fields.package)]
 SubjectPart = Annotated[str, AfterValidator(fields.subject_part)]
+Organisation = Annotated[str, AfterValidator(fields.organisation)]
 SettingValue = Annotated[
     str,
     AfterValidator(fields.setting_value),
@@ -101,7 +112,11 @@ Duration = Annotated[
     timedelta,
     BeforeValidator(read_duration),
     WithJsonSchema(
-        {"type": "string", "pattern": "^[0-9]+[ywdhm]$", "examples": ["10y", "90d", "12h"]}
+        {
+            "type": "string",
+            "pattern": "^([0-9.]+ ?[A-Za-z]+ ?)+$",
+            "examples": ["10y", "90d", "12h"],
+        }
     ),
 ]
 MemberId = Annotated[

@@ -13,14 +13,15 @@ from typing import Any
 
 import yaml
 
+from etcdpilot.files.reading import lookalike
 from etcdpilot.libs.yaml_text import LOADER
+from etcdpilot.model.inputs import CLUSTER_FILE
 
 Value = dict[str, "Value"] | list["Value"] | str | None
 Path = tuple[str | int, ...]
 Mark = tuple[int, int]  # line and column, both from 1
 
-MAX_CHARACTERS = 1_000_000
-MAX_DEPTH = 20
+MAX_CHARACTERS, MAX_DEPTH = CLUSTER_FILE.largest, CLUSTER_FILE.deepest
 TOO_DEEP = f"nested more than {MAX_DEPTH} levels deep"
 MAX_NODES = 50_000  # enough for a thousand members; an alias counts as much as its content
 TEXT_TAG = "tag:yaml.org,2002:str"
@@ -60,7 +61,7 @@ def read_tree(text: str) -> YamlTree:
     try:
         return _Walker(yaml.parse(text, LOADER)).document()
     except yaml.YAMLError as error:
-        raise _not_yaml(text, error) from error
+        raise _copied_from_a_page(text, error) or _not_yaml(text, error) from error
     except UnicodeEncodeError as error:
         raise NotYaml(
             "the file contains a broken Unicode character", _mark_at(text, error.start)
@@ -81,12 +82,14 @@ class _Walker:
         self.tree.marks[()] = _mark(first)
         self.tree.value = self._node(first, self.events, (), 0)
         self._next(yaml.DocumentEndEvent)
-        another = next(self.events)
-        if not isinstance(another, yaml.StreamEndEvent):
-            raise NotYaml(
-                "a second document begins here, but a cluster file must contain only one",
-                _mark(another),
-            )
+        while isinstance(another := next(self.events), yaml.DocumentStartEvent):
+            content = next(self.events)  # nothing, after a last line `---`
+            if not isinstance(content, yaml.ScalarEvent) or content.value or content.style:
+                raise NotYaml(
+                    "a second document begins here, but a cluster file must contain only one",
+                    _mark(another),
+                )
+            self._next(yaml.DocumentEndEvent)
         return self.tree
 
     def _next(self, kind: type) -> None:
@@ -147,9 +150,13 @@ class _Walker:
 
     def _mapping(self, events: Iterator[Any], path: Path, depth: int) -> Value:
         values: dict[str, Value] = {}
+        merged: dict[str, Value] = {}
         seen: dict[str, Mark] = {}
         while not isinstance(event := next(events), yaml.MappingEndEvent):
             key, mark = self._key(event, events, path, depth), _mark(event)
+            if key == "<<":
+                merged = self._merged(next(events), events, path, depth) | merged
+                continue
             inner = (*path, key)
             if key in seen:
                 line, column = seen[key]
@@ -161,18 +168,25 @@ class _Walker:
             if value is not None and key not in seen:
                 values[key] = value
             seen.setdefault(key, mark)
-        return values
+        return values | {key: value for key, value in merged.items() if key not in seen}
+
+    def _merged(
+        self, event: Any, events: Iterator[Any], path: Path, depth: int
+    ) -> dict[str, Value]:
+        """The keys behind `<<`: of a mapping, or of a list of them, in which the first counts."""
+        value = self._node(event, events, (*path, "<<"), depth + 1)
+        merged: dict[str, Value] = {}
+        for each in value if isinstance(value, list) else [value]:
+            if not isinstance(each, dict):
+                raise NotYaml("<< needs a mapping, such as *defaults", _mark(event))
+            merged = each | merged
+        return merged
 
     def _key(self, event: Any, events: Iterator[Any], path: Path, depth: int) -> str:
         key = self._node(event, events, path, depth + 1)
         if not isinstance(key, str):
             raise NotYaml(
                 "a key must be one word; it cannot be empty, a list or a mapping", _mark(event)
-            )
-        if key == "<<":
-            raise NotYaml(
-                "merge keys (<<) are not supported; write settings for all members under hosts:",
-                _mark(event),
             )
         return key
 
@@ -191,6 +205,15 @@ def _scalar(event: Any) -> str | None:
 
 def _mark(event: Any) -> Mark:
     return event.start_mark.line + 1, event.start_mark.column + 1
+
+
+def _copied_from_a_page(text: str, error: yaml.YAMLError) -> NotYaml | None:
+    """A character that only looks like a space is noticed in its own line, or in the next."""
+    mark, lines = getattr(error, "problem_mark", None), text.splitlines()
+    for number in (mark.line - 1, mark.line) if mark else ():
+        if 0 <= number < len(lines) and (cause := lookalike(lines[number].partition("#")[0])):
+            return NotYaml(cause, (number + 1, 1))
+    return None
 
 
 def _not_yaml(text: str, error: yaml.YAMLError) -> NotYaml:

@@ -45,15 +45,15 @@ def cluster_file(ctx: click.Context) -> tuple[Path | None, dict[str, Any]]:
     """The path and the contents of the cluster file. Empty if it cannot be read."""
     import yaml
 
-    from etcdpilot.files.permissions import require_trusted
+    from etcdpilot.files.reading import read_text
+    from etcdpilot.libs.yaml_text import read_document
     from etcdpilot.model.errors import EtcdpilotError
 
     root = ctx.find_root()
     named = ctx.params.get("own_file") or root.params.get("file")
     try:
         path = Path(named) if named else find_file()
-        require_trusted(path, "The cluster file", there=True)
-        found = yaml.safe_load(path.read_bytes())
+        found = read_document(read_text(path))
     except (EtcdpilotError, OSError, yaml.YAMLError):
         return None, {}
     return path, found if isinstance(found, dict) else {}

@@ -113,9 +113,9 @@ class ExternalCluster:
             return name, password
         if self.password_file:
             from etcdpilot.files.permissions import require_private
-            from etcdpilot.workflows.external import read
+            from etcdpilot.files.reading import read_password
 
-            text = read(self.password_file).decode().strip()
+            text = read_password(Path(self.password_file)).strip()
             require_private(Path(self.password_file), f"the password of {name}")
             return name, text
         for variable in (PASSWORD, "ETCDCTL_PASSWORD"):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from dataclasses import field
-from pathlib import Path
 
 import grpc
 import grpc.aio
@@ -12,6 +11,8 @@ import grpc.aio
 from etcdpilot.etcd import dialing
 from etcdpilot.etcd.authorities import system_authorities
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.tls_files import read_client_files
+from etcdpilot.files.reading import UnreadableFile
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 
@@ -70,11 +71,15 @@ class Tls:
         *,
         server_name: str | None = None,
     ) -> Tls:
-        """Read PEM files. They are read again when a server and this client no longer accept each
-        other's certificates."""
+        """Read and check the files. They are read again when a server and this client no longer
+        accept each other's certificates. OSError if one cannot be read, SpecError if it cannot be
+        used."""
         files = tuple(None if path is None else os.fspath(path) for path in (ca, cert, key))
-        found = [None if path is None else Path(path).read_bytes() for path in files]
-        return cls(found[0], found[1], found[2], server_name, files)
+        try:
+            found = read_client_files(*files)
+        except UnreadableFile as unreadable:
+            raise unreadable.error from None
+        return cls(found[0] or None, found[1] or None, found[2] or None, server_name, files)
 
     def read_again(self) -> Tls:
         """The same credentials, read from the files again. Unchanged if the files cannot be

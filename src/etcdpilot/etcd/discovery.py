@@ -11,14 +11,13 @@ import secrets
 import ssl
 import urllib.error
 import urllib.request
-from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.libs import pem
+from etcdpilot.etcd.tls_files import read_client_files
+from etcdpilot.files.pem_files import read_pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.sentences import quoted
@@ -204,21 +203,11 @@ def trusting(url: str, cacert: str | None) -> ssl.SSLContext | None:
     """SpecError if the file does not contain certificates."""
     if not url.startswith("https:"):
         return None
-    authorities = read(cacert)
+    authorities = read_pem(cacert) if cacert else b""
     try:
         return ssl.create_default_context(cadata=authorities.decode() if authorities else None)
     except ssl.SSLError as error:
         raise unreadable(str(cacert), str(error)) from error
-
-
-def read(path: str | None, render: Callable[[bytes], bytes] = pem.certificates) -> bytes | None:
-    """As clean PEM. SpecError if the file is missing, or cannot be used."""
-    try:
-        return render(Path(path).read_bytes()) if path else None
-    except OSError as error:
-        raise unreadable(str(path), f"{error.strerror}.") from error
-    except pem.PemError as error:
-        raise unreadable(str(path), str(error)) from error
 
 
 def credentials(
@@ -227,7 +216,8 @@ def credentials(
     """None without TLS. Without `cacert`, the system's authorities are trusted."""
     if not cacert and not cert and not any(each.startswith("https:") for each in endpoints):
         return None
-    return Tls(read(cacert), read(cert), read(key, pem.private_key))
+    ca, chain, private = read_client_files(cacert, cert, key)
+    return Tls(ca or None, chain or None, private or None)
 
 
 def unreadable(path: str, why: str) -> SpecError:

@@ -1,13 +1,23 @@
-"""The clean content of a user's file of certificates or of a key, or an error that names it."""
+"""The one reader for users' files of certificates and keys: their clean content, or an error that
+names the file."""
 
 from __future__ import annotations
 
+from pathlib import Path
+
+from etcdpilot.files.reading import read_bytes
 from etcdpilot.libs import pem
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import PEM_FILE
+
+
+def read_pem(path: Path | str, *, is_key: bool = False) -> bytes:
+    """Only the certificates, with the leaf first, or only the key."""
+    return clean_pem(read_bytes(Path(path), PEM_FILE), str(path), is_key=is_key)
 
 
 def clean_pem(data: bytes, source: str, *, is_key: bool = False) -> bytes:
-    """Only the certificates, or only the key. `source`: where `data` was read."""
+    """The same for `data`, which was read from `source`."""
     try:
         return pem.private_key(data) if is_key else pem.certificates(data)
     except pem.PemError as error:

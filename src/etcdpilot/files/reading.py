@@ -1,46 +1,249 @@
-"""Reads a text file that the user has chosen."""
+"""The one reader for files that users have chosen. It enforces the limits of `model/inputs.py`,
+reads every ordinary encoding, and names the file and the cause in each error."""
 
 from __future__ import annotations
 
+import codecs
+import io
 import os
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from itertools import chain
 from pathlib import Path
+from typing import Any, BinaryIO, cast
 
-from etcdpilot.files.permissions import require_trusted
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.libs.saved_text import (
+    NotText,
+    binary,
+    decoded,
+    encoding_of,
+    text_of,
+    wrongly_encoded,
+)
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import CLUSTER_FILE, SECRET, InputKind
 
-LARGEST = 4 * 1024 * 1024
+STANDARD_INPUT = "-"  # as a `str`; a `Path` is always a file
+Source = Path | str
+HEAD, PIECE = 16, 1 << 18  # bytes: enough to know the encoding, and how many are read at once
 
 
-def read_text(path: Path) -> str:
-    """The text of a cluster file. Raises SpecError if it cannot be read, is not text or is too
-    large. Raises Refused if other users can change it, because it names programs to run."""
+class UnreadableFile(SpecError):
+    """The operating system does not let us read a file."""
+
+    def __init__(self, source: Source, error: OSError, remedy: Advice = "") -> None:
+        self.error = error
+        if isinstance(error, PermissionError):
+            remedy = "Use a copy that this user can read, or run the command as root."
+        why = f"{error.strerror or error}."
+        super().__init__(f"{source} cannot be read.", why=why, remedy=remedy or "Check the path.")
+
+    @property
+    def is_missing(self) -> bool:
+        return isinstance(self.error, FileNotFoundError)
+
+
+class InputTooLarge(SpecError):
+    def __init__(self, name: str, kind: InputKind) -> None:
+        super().__init__(
+            f"{name} is too large to be {kind.noun}.",
+            why=f"It has more than {kind.largest_text}.",
+            remedy="Check that it is the right file.",
+        )
+
+
+class NotATextFile(SpecError):
+    def __init__(self, name: str, error: NotText) -> None:
+        super().__init__(f"{name} is not a text file.", why=error.why, remedy=error.cure)
+
+
+def read_bytes(source: Source, kind: InputKind) -> bytes:
+    """SpecError if it cannot be read or is too large. Refused if other users can change a file of a
+    kind that must be trusted."""
+    with opened(source, kind) as file:
+        data = file.read(kind.largest + 1)  # a device has no size, and no end
+    if len(data) > kind.largest:
+        raise InputTooLarge(name_of(source), kind)
+    return data
+
+
+@contextmanager
+def opened(source: Source, kind: InputKind | None = None) -> Iterator[BinaryIO]:
+    """An OSError in the block becomes UnreadableFile."""
     try:
-        if not is_stream(path):
-            require_trusted(path, "The cluster file", there=True)
-        with path.open("rb") as file:
-            data = file.read(LARGEST + 1)  # a device has no size, and no end
-        if len(data) > LARGEST:
-            raise SpecError(
-                f"{path} is too large to be a cluster file.",
-                why=f"It has more than {LARGEST // 2**20} MiB.",
-                remedy="Pass the path of your cluster file with -f.",
-            )
-        return data.decode("utf-8-sig")  # some editors begin with a byte order mark
+        if source == STANDARD_INPUT:
+            yield sys.stdin.buffer
+            return
+        if kind and kind.trusted_as and not is_stream(Path(source)):
+            from etcdpilot.files.permissions import require_trusted  # not part of the client
+
+            require_trusted(Path(source), kind.trusted_as, there=True)
+        with Path(source).open("rb") as file:
+            yield file
     except OSError as error:
-        raise SpecError(
-            f"{path} cannot be read.",
-            why=f"{error.strerror}.",
-            remedy=Remedy(
-                "Pass the path of your cluster file with -f, or create one:",
-                Command("up"),
-                Command("init HOST1 HOST2 HOST3 > cluster.yaml"),
-            ),
-        ) from error
+        raise UnreadableFile(name_of(source), error, _how_to_get(kind)) from error
+
+
+def _how_to_get(kind: InputKind | None) -> Advice:
+    if kind is not CLUSTER_FILE:
+        return ""
+    return Remedy(
+        "Pass the path of your cluster file with -f, or create one:",
+        Command("up"),
+        Command("init HOST1 HOST2 HOST3 > cluster.yaml"),
+    )
+
+
+def read_text(source: Source, kind: InputKind = CLUSTER_FILE) -> str:
+    """Without a byte-order mark, and with \\n as every line end."""
+    return as_text(read_bytes(source, kind), name_of(source))
+
+
+def read_lines(file: BinaryIO, source: Source, kind: InputKind) -> Iterator[tuple[int, str]]:
+    """The lines of a file of any size, numbered from 1. `kind` limits each line. Files that were
+    joined may have a byte-order mark each."""
+    name, head = name_of(source), file.read(HEAD)
+    number = 0
+    try:
+        decoder = codecs.getincrementaldecoder(encoding_of(head)[1])("surrogateescape")
+        text = io.IncrementalNewlineDecoder(decoder, translate=True)
+        begun: list[str] = []
+        size = 0
+        for piece in chain((head,), iter(partial(read_some, file), b""), (b"",)):
+            *ended, rest = text.decode(piece, final=not piece).split("\n")
+            for line in ended:
+                number += 1
+                yield number, _checked("".join((*begun, line)) if begun else line, number)
+                begun, size = [], 0
+            begun.append(rest)
+            size += len(rest)
+            if size > kind.largest:
+                raise InputTooLarge(f"Line {number + 1} of {source}", kind)
+        if size:
+            yield number + 1, _checked("".join(begun), number + 1)
     except UnicodeDecodeError as error:
-        raise SpecError(
-            f"{path} is not a text file.", why=f"Byte {error.start} is not UTF-8."
-        ) from error
+        raise NotATextFile(name, wrongly_encoded(number + 1, error.encoding)) from None
+    except NotText as error:
+        raise NotATextFile(name, error) from None
+
+
+def read_some(file: BinaryIO) -> bytes:
+    """What a pipe has now, without waiting for more."""
+    return cast(io.BufferedReader, file).read1(PIECE)
+
+
+def _checked(line: str, number: int) -> str:
+    if "\0" in line:
+        raise binary()
+    if not line.isascii() and re.search("[\ud800-\udfff]", line):
+        raise wrongly_encoded(number)
+    return line.removeprefix("\ufeff") + "\n"
+
+
+def as_text(saved: bytes, name: str) -> str:
+    try:
+        return text_of(saved)
+    except NotText as error:
+        raise NotATextFile(name, error) from None
+
+
+def read_secret(source: Source) -> bytes:
+    """A password or passphrase in UTF-8, without its line end. Random bytes stay as they are."""
+    saved = read_bytes(source, SECRET)
+    try:
+        return decoded(saved).rstrip("\r\n").encode()
+    except NotText:
+        return saved.rstrip(b"\r\n")
+
+
+def read_password(source: Source) -> str:
+    """etcd takes only text as a password."""
+    saved = read_bytes(source, SECRET)
+    try:
+        return decoded(saved).rstrip("\r\n")
+    except NotText as error:
+        raise NotATextFile(name_of(source), error) from None
+
+
+def parse_json(text: str, kind: InputKind) -> Any:
+    """ValueError with a sentence if it is not JSON, or is nested too deeply."""
+    import json
+
+    try:
+        return _not_too_deep(json.loads(text), kind)
+    except RecursionError:
+        raise ValueError(kind.too_deep) from None
+    except json.JSONDecodeError as error:
+        cause = json_mistake(text, error.pos) or error.msg
+        raise ValueError(f"Line {error.lineno}, column {error.colno}: {cause}.") from None
+
+
+def json_mistake(text: str, at: int) -> str:
+    """What people write, and JSON does not allow."""
+    letter = text[at : at + 1]
+    if not text.strip():
+        return "the file is empty"
+    if letter in ("/", "#"):
+        return "JSON has no comments; remove it"
+    if letter in ("}", "]") and text[:at].rstrip().endswith(","):
+        return f"remove the comma before {letter}"
+    if letter == "'":
+        return "JSON needs double quotes"
+    return lookalike(letter)
+
+
+def lookalike(letters: str) -> str:
+    """Names the first character that a web page or a word processor has put in place of a plain
+    one. Empty without any."""
+    for pattern, what, plain in (
+        ("[\u00a0\u2007\u202f]", "a no-break space", "a plain space"),
+        ("[\u2018\u2019\u201c\u201d\u201e]", "a typographic quote", "a plain one"),
+        ("[\u200b\u2060\ufeff]", "an invisible character", "nothing"),
+    ):
+        if found := re.search(pattern, letters):
+            return f"there is {what} (U+{ord(found[0]):04X}); replace it with {plain}"
+    return ""
+
+
+def parse_toml(text: str, name: str, kind: InputKind) -> dict[str, Any]:
+    """SpecError if it is not TOML, or is nested too deeply."""
+    import tomllib
+
+    try:
+        # tomllib takes quadratic time and memory for a key with many dots.
+        for part in re.split(r"[\n=,]", text):
+            if len(re.findall(r"""[\w"'][ \t]*\.""", part)) > kind.deepest:
+                raise ValueError(kind.too_deep)
+        document: dict[str, Any] = _not_too_deep(tomllib.loads(text), kind)
+    except RecursionError:
+        why = kind.too_deep
+    except ValueError as error:
+        line = re.search(r"at line (\d+)", str(error))
+        cause = lookalike(text.split("\n")[int(line[1]) - 1]) if line else ""
+        why = f"{error}: {cause}." if cause else str(error)
+    else:
+        return document
+    raise SpecError(f"{name} is not valid TOML.", why=why)
+
+
+def _not_too_deep(document: Any, kind: InputKind) -> Any:
+    level = [document]
+    for _ in range(kind.deepest + 1):
+        nested = [each for each in level if isinstance(each, dict | list)]
+        if not nested:
+            return document
+        level = [
+            inner for each in nested for inner in (each.values() if type(each) is dict else each)
+        ]
+    raise ValueError(kind.too_deep)
+
+
+def name_of(source: Source) -> str:
+    return "Standard input" if source == STANDARD_INPUT else str(source)
 
 
 def folder_of(path: Path) -> Path:

@@ -14,12 +14,14 @@ from datetime import UTC, datetime
 
 from etcdpilot.libs.values import dataclass
 
-CERTIFICATE, KEY = "CERTIFICATE", "PRIVATE KEY"
+CERTIFICATE, KEY, REQUEST = "CERTIFICATE", "PRIVATE KEY", "CERTIFICATE REQUEST"
 MARKER = re.compile(r"-----(BEGIN|END) ([A-Z0-9 #]{1,64})-----")
 HEADER = re.compile(r"(?:Proc-Type|DEK-Info): *\S+")  # of keys that old OpenSSL has encrypted
 REST_OF_LINE = re.compile(r"[ \t]*(?:\r?\n|\Z)")
 BASE64_LINES = re.compile(r"[A-Za-z0-9+/= \t\r\n]*")
 DER_CERTIFICATE = re.compile(rb"\x30\x82..\x30\x82", re.DOTALL)
+# The extension basicConstraints, with cA set.
+IS_CA = re.compile(rb"\x06\x03\x55\x1d\x13(?:\x01\x01.)?\x04.\x30.\x01\x01[^\0]", re.DOTALL)
 WIDTH = 64
 
 INTEGER, BITS, OCTETS, OID, SEQUENCE = 0x02, 0x03, 0x04, 0x06, 0x30
@@ -68,8 +70,47 @@ class Block:
 
 
 def certificates(data: bytes) -> bytes:
-    """All certificates of a file in order, and nothing else. PemError without one."""
-    return b"".join(block.pem for block in certificate_blocks(data))
+    """All certificates of a file with the leaf first, and nothing else. PemError without one."""
+    return b"".join(block.pem for block in leaf_first(certificate_blocks(data)))
+
+
+def leaf_first(blocks: list[Block]) -> list[Block]:
+    """TLS takes the first certificate as the leaf. Only a file with exactly one leaf in another
+    place is sorted: the order of a bundle of CAs has no meaning, and stays."""
+    if len(blocks) == 1:
+        return blocks
+    try:
+        names = {block: issuer_and_subject(block.der) for block in blocks}
+    except IndexError:
+        return blocks  # whoever reads the certificates says that one is damaged
+    leaves = [
+        block
+        for block, (issuer, subject) in names.items()
+        if issuer != subject and not IS_CA.search(block.der)
+    ]
+    if len(leaves) != 1 or leaves[0] == blocks[0]:
+        return blocks
+    by_subject = {subject: block for block, (_, subject) in names.items()}
+    chain = leaves
+    while issuer_block := by_subject.pop(names[chain[-1]][0], None):
+        chain.append(issuer_block)
+    return list(dict.fromkeys((*chain, *blocks)))
+
+
+def issuer_and_subject(certificate: bytes) -> tuple[bytes, bytes]:
+    fields = sequences(sequences(sequences(certificate)[0])[0])
+    return fields[1], fields[3]
+
+
+def certificate_request(data: bytes) -> bytes:
+    """The first request of a file. PemError without one."""
+    blocks = read_blocks(data)
+    for block in blocks:
+        if block.label.endswith(REQUEST):
+            return Block(REQUEST, block.der).pem
+    if len(blocks) == 1 and data.startswith(blocks[0].der):  # DER, which looks like a certificate
+        return Block(REQUEST, blocks[0].der).pem
+    raise lacking("certificate request", blocks)
 
 
 def private_key(data: bytes) -> bytes:
@@ -80,7 +121,7 @@ def private_key(data: bytes) -> bytes:
 def periods(data: bytes) -> list[tuple[datetime, datetime]]:
     """From when and until when each certificate of a file is valid. PemError without one."""
     try:
-        return [period(block.der) for block in certificate_blocks(data)]
+        return [period(block.der) for block in leaf_first(certificate_blocks(data))]
     except PemError:
         raise
     except (ValueError, IndexError):
@@ -132,7 +173,9 @@ def is_usable_as_saved(data: bytes, *, is_key: bool) -> bool:
     try:
         if is_key:
             return key_block(data).is_plain
-        return not mentions_key(data) and all(each.is_plain for each in certificate_blocks(data))
+        blocks = certificate_blocks(data)
+        is_plain = all(each.is_plain for each in blocks)
+        return is_plain and not mentions_key(data) and leaf_first(blocks) == blocks
     except PemError:
         return False
 

@@ -22,9 +22,17 @@ def read_document(text: str) -> Any:
     """The value in a YAML text. yaml.YAMLError if it has none, or is made to use up all memory."""
     require_small(text)
     try:
-        return yaml.load(text, LOADER)  # noqa: S506  # it is a safe one
+        first, *others = list(yaml.load_all(text, LOADER)) or [None]
     except ValueError as error:  # such as a date that does not exist
         raise yaml.YAMLError(str(error)) from error
+    if any(each is not None for each in others):  # a last line `---` begins an empty one
+        raise yaml.YAMLError("it contains more than one document")
+    return first
+
+
+def root_of(text: str) -> Any:
+    """The node of the first document, or None."""
+    return next(yaml.compose_all(text, LOADER), None)
 
 
 def require_small(text: str) -> None:
@@ -53,7 +61,7 @@ def with_value(text: str, path: tuple[str, ...], setting: Setting) -> str:
 
     ValueError if something else than a mapping is on the way. yaml.YAMLError if it is not YAML.
     """
-    node = yaml.compose(text, LOADER)
+    node = root_of(text)
     for place, key in enumerate(path[:-1]):
         if not isinstance(node, yaml.MappingNode):
             raise ValueError(f"{'.'.join(path[:place]) or 'the document'} is not a mapping")

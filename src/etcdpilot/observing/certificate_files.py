@@ -7,8 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.files.pem_files import clean_pem
-from etcdpilot.model.errors import SpecError
+from etcdpilot.files.pem_files import read_pem
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
@@ -47,7 +46,7 @@ def check_file(
 ) -> CheckedFile:
     """Check one file: its leaf with the chain in the file, or all authorities of a bundle.
     SpecError if it contains no certificate."""
-    moment, text = now or datetime.now(UTC), _read(path)
+    moment, text = now or datetime.now(UTC), read_pem(path)
     certificates = read_certificates(text)
     leaf, where = certificates[0], str(path)
     if leaf.is_ca:
@@ -69,7 +68,7 @@ def _use(path: Path, text: bytes, question: ExpectedCertificate) -> CertificateC
         purpose=Purpose(question.purpose) if question.purpose else purpose_of(path),
         addresses=question.hosts,
         sources=question.sources,
-        chain=chain(text, _read(question.trusted)) if question.trusted else None,
+        chain=chain(text, read_pem(question.trusted)) if question.trusted else None,
         key=_public_key(key) if key else None,
         key_mode=stat.S_IMODE(key.stat().st_mode) if key else None,
     )
@@ -92,14 +91,7 @@ def purpose_of(path: Path) -> Purpose | None:
 
 
 def _public_key(path: Path) -> str | None:
-    text = _read(path, is_key=True)
+    text = read_pem(path, is_key=True)
     if b"ENCRYPTED" in text:
         return None
     return public_key_digest(load_key(text, source=str(path)).public_key())
-
-
-def _read(path: Path, *, is_key: bool = False) -> bytes:
-    try:
-        return clean_pem(path.read_bytes(), str(path), is_key=is_key)
-    except OSError as error:
-        raise SpecError(f"{path} cannot be read.", why=error.strerror or str(error)) from None

@@ -7,9 +7,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.drivers.host_facts import certificates
-from etcdpilot.files.permissions import require_trusted
+from etcdpilot.files.reading import read_text
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
-from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.errors import HostFailed, Refused, SpecError
+from etcdpilot.model.inputs import CONSUMER_TEMPLATE
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
@@ -41,7 +42,7 @@ async def look_at_consumer(
         template = read_template(consumer)
         async with open_consumer(consumer) as host:
             observed = await look_at_files(consumer, host)
-    except (HostFailed, Refused) as error:
+    except (HostFailed, Refused, SpecError) as error:
         return Unknown(" ".join(part for part in (error.what, error.why) if part), error.advice)
     except (OSError, ValueError) as error:
         return Unknown(f"{error}.")
@@ -79,5 +80,4 @@ def read_template(consumer: ConsumerSpec) -> str:
     """Empty without one. Refused if other users can change it: root writes its text on the host."""
     if not consumer.template:
         return ""
-    require_trusted(Path(consumer.template), "The template", there=True)
-    return Path(consumer.template).read_text()
+    return read_text(Path(consumer.template), CONSUMER_TEMPLATE)

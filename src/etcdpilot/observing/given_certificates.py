@@ -13,10 +13,12 @@ from pathlib import Path
 
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.files.reading import UnreadableFile, read_bytes
 from etcdpilot.libs import pem
 from etcdpilot.model.addresses import host_part, is_address
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileObservation, ProvidedFile
@@ -177,6 +179,7 @@ def look_at_pair(use: PairUse, texts: Texts, root: Path, now: datetime) -> Given
     if text is None:
         return pair(None, unreadable(use.certificate, MISSING))
     try:
+        text = clean_pem(text, use.certificate)
         facts = read_certificates(text)[0]
     except SpecError as error:
         return pair(None, unreadable(use.certificate, error.why or error.what))
@@ -252,8 +255,8 @@ def read(path: Path) -> bytes | None:
     connect."""
     try:
         require_trusted(path, "The certificate file", there=True)
-        return path.read_bytes()
-    except OSError:
+        return read_bytes(path, PEM_FILE)
+    except (OSError, UnreadableFile):
         return None
 
 

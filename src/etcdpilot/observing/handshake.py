@@ -14,6 +14,9 @@ from urllib.parse import urlsplit
 
 from etcdpilot.etcd.dialing import certified_name
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.tls_context import readable
+from etcdpilot.etcd.tls_files import read_client_files
+from etcdpilot.files.pem_files import read_pem
 from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
@@ -105,22 +108,13 @@ def verifying_context(target: HandshakeTarget) -> ssl.SSLContext:
 def _load_identity(context: ssl.SSLContext, identity: ClientPair | None) -> None:
     if identity is None:
         return
+    _, chain, key = read_client_files(None, str(identity.certificate), str(identity.key))
     try:
-        context.load_cert_chain(identity.certificate, identity.key, password=_no_passphrase)
-    except ssl.SSLError as error:
+        with readable(chain) as certificates, readable(key) as private:
+            context.load_cert_chain(certificates, private, password="")
+    except (ssl.SSLError, ValueError) as error:
         what = f"The client certificate {identity.certificate} and the key {identity.key} cannot be used."
         raise SpecError(what, why=str(error)) from error
-    except OSError as error:
-        raise SpecError(
-            "A file of the client certificate cannot be read.", why=str(error)
-        ) from error
-
-
-def _no_passphrase() -> str:
-    """Raises; without this function, OpenSSL would ask on the terminal."""
-    raise SpecError(
-        "The key of the client certificate is encrypted.", remedy="Pass a key without a passphrase."
-    )
 
 
 async def _speak_tls(target: HandshakeTarget, context: ssl.SSLContext, now: datetime) -> Handshake:
@@ -218,7 +212,7 @@ def _about_client(identity: ClientPair | None, why: str, now: datetime) -> Hands
 def _facts(identity: ClientPair) -> CertificateFacts:
     from etcdpilot.pki.reading import read_certificate  # imports cryptography, which is slow
 
-    return read_certificate(identity.certificate.read_bytes())
+    return read_certificate(read_pem(identity.certificate))
 
 
 async def served_chain(

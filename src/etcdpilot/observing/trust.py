@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from etcdpilot.files.pem_files import read_pem
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -83,12 +84,12 @@ def sides(
     if role == "operator_cert":
         for path, is_new in ((root / given.of(role), True), (root / "client.crt", False)):
             if path.is_file():
-                yield Side("etcdpilot", path.read_bytes(), is_new)
+                yield Side("etcdpilot", as_it_would_be_written(path), is_new)
         return
     for member in wanted.members:
         path = root / given.of(role, member.name)
         if path.is_file():
-            yield Side(member.name, path.read_bytes(), is_new=True)
+            yield Side(member.name, as_it_would_be_written(path), is_new=True)
         host = observed.reachable.get(member.name)
         place = getattr(wanted.certificate_paths(member), role, "")
         if host is None or host.process is None or not place:
@@ -96,6 +97,13 @@ def sides(
         there = host.file(place)
         if there is not None and there.text:
             yield Side(member.name, there.text.encode(), is_new=False)
+
+
+def as_it_would_be_written(path: Path) -> bytes:
+    try:
+        return read_pem(path)
+    except SpecError:
+        return b""  # `pki.checks` reports damaged files
 
 
 def changes(files: tuple[Side, ...]) -> bool:

@@ -7,6 +7,8 @@ all read, encrypted or not.
 from __future__ import annotations
 
 import hashlib
+from contextlib import suppress
+from itertools import product
 
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -62,7 +64,7 @@ def load_key(pem: bytes, passphrase: bytes | None = None, *, source: str = "the 
     if passphrase and b"ENCRYPTED" not in pem:
         passphrase = None  # cryptography rejects a passphrase that is not needed
     try:
-        key = serialization.load_pem_private_key(pem, passphrase)
+        key = decrypted(pem, passphrase)
     except TypeError:
         raise SpecError(
             f"{source} is encrypted, and no passphrase was given.",
@@ -74,6 +76,20 @@ def load_key(pem: bytes, passphrase: bytes | None = None, *, source: str = "the 
             raise SpecError(f"{source} cannot be read.", why="The passphrase is wrong.") from error
         raise SpecError(f"{source} is not a private key in PEM.", why=str(error)) from error
     return supported(key, source)
+
+
+def decrypted(pem: bytes, passphrase: bytes | None) -> object:
+    """OpenSSL and the first release take a file's byte-order mark as a part of the passphrase, so a
+    key may have been encrypted with it."""
+    try:
+        return serialization.load_pem_private_key(pem, passphrase)
+    except ValueError:
+        text = (passphrase or b"").decode(errors="ignore")
+        for end, encoding in product(("", "\n", "\r\n"), ("utf-8", "utf-16-le")) if text else ():
+            with suppress(ValueError):
+                saved = f"\ufeff{text}{end}".encode(encoding)
+                return serialization.load_pem_private_key(pem, saved)
+        raise
 
 
 def supported(key: object, source: str) -> PrivateKey:

@@ -96,3 +96,12 @@ def extended_key_usages(extension: x509.ExtendedKeyUsage) -> tuple[str, ...]:
 
 def _text(value: str | bytes) -> str:
     return value if isinstance(value, str) else value.hex()
+
+
+def subject_problem(part: str, value: str) -> str:
+    """Why a part of a subject cannot have this value, as the end of a sentence. Empty if it can."""
+    if part == "C" and len(value.encode()) != 2:
+        return f'is "{value[:64]}", but a country is a code of two letters, such as "US"'
+    if part == "CN" and len(value.encode()) > 64:
+        return f"has {len(value.encode())} bytes, but X.509 allows 64"
+    return ""

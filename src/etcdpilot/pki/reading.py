@@ -10,7 +10,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed448, ed25519, rsa
 
-from etcdpilot.libs.pem import PemError, certificate_blocks
+from etcdpilot.libs.pem import PemError, certificate_blocks, certificate_request
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts, KeyKind
@@ -96,7 +96,7 @@ class RequestFacts:
 def request_facts(pem: bytes) -> RequestFacts:
     """SpecError if it is not a request in PEM."""
     try:
-        request = x509.load_pem_x509_csr(pem)
+        request = x509.load_pem_x509_csr(certificate_request(pem))
         names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         hosts = (
             *names.get_values_for_type(x509.DNSName),

@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 MAGIC = b"etcdpilot state 1\n"
 SALT, NONCE = 16, 12
 ROUNDS, BLOCKS = 1 << 17, 8
-LARGEST = 64 * 1024 * 1024
 
 
 def export_state(state: StateFolder, passphrase: str) -> bytes:
@@ -87,7 +86,7 @@ def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
     from cryptography.exceptions import InvalidTag
 
     begin = len(MAGIC) + SALT
-    if not data.startswith(MAGIC) or len(data) <= begin + NONCE or len(data) > LARGEST:
+    if not data.startswith(MAGIC) or len(data) <= begin + NONCE:
         raise SpecError(
             f"{where} is not an exported state directory.",
             remedy=f"Use a file that {mention('state export FILE')} wrote.",

@@ -7,6 +7,7 @@ import os
 import sys
 from pathlib import Path
 
+from etcdpilot.files.reading import UnreadableFile, read_secret
 from etcdpilot.model.errors import SpecError
 
 PASSPHRASE, FILE = "ETCDPILOT_CA_PASSPHRASE", "ETCDPILOT_CA_PASSPHRASE_FILE"
@@ -45,11 +46,10 @@ def from_file() -> bytes:
     if not name:
         return b""
     try:
-        return Path(name).read_bytes().rstrip(b"\r\n")
-    except OSError as error:
-        raise SpecError(
-            f"{name} cannot be read.", why=f"{error.strerror}; ${FILE} names it."
-        ) from None
+        return read_secret(Path(name))
+    except UnreadableFile as error:
+        error.why = f"{error.why[:-1]}; ${FILE} names it."
+        raise
 
 
 def from_terminal(*, twice: bool) -> bytes:

@@ -13,6 +13,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from etcdpilot.files.permissions import require_private, require_trusted
+from etcdpilot.files.reading import read_password
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.users import ROOT, AuthSpec, Login, UserSpec
 from etcdpilot.state.declaring import Record
@@ -44,12 +45,14 @@ def password_of(state: StateFolder, user: UserSpec) -> str | None:
     try:
         with suppress(FileNotFoundError):
             require_private(path, f"the password of {user.name}")
-        text = path.read_bytes() if user.password_file else state.read(password_record(user.name))
-        if text is None:
+        if not path.exists() and user.password_file:
             return None
-        found = text.decode().rstrip("\r\n")
-    except FileNotFoundError:
-        return None
+        if user.password_file:
+            found = read_password(path)
+        elif (text := state.read(password_record(user.name))) is not None:
+            found = text.decode().rstrip("\r\n")
+        else:
+            return None
     except (OSError, UnicodeDecodeError) as error:
         raise SpecError(f"The password of {user.name} cannot be read.", why=f"{error}.") from None
     if not found:

@@ -18,7 +18,7 @@ from etcdpilot.model.errors import (
     SpecError,
 )
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.spec.backups import DAILY, interval_of
+from etcdpilot.model.spec.backups import DAILY, interval_of, plain_schedule
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.rendering.schedule import member_schedule, on_members, timer_unit
 from etcdpilot.state.records import FORMER, SCHEDULES
@@ -56,7 +56,7 @@ def set_schedule(schedule: str, keep: Mapping[str, int], *, on_members: bool) ->
 
     async def edit(file: CurrentFile) -> str:
         before = file.wanted.backup
-        named = schedule or (before.schedule if before else DAILY)
+        named = plain_schedule(schedule or (before.schedule if before else DAILY))
         settings: dict[str, Setting] = {"schedule": named}
         if on_members and (before is None or not before.on_members.scheduled):
             settings = {"on-members": {"schedule": named}}

@@ -18,12 +18,14 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from etcdpilot.files.reading import folder_of, read_text
+from etcdpilot.files.reading import folder_of, read_bytes, read_text
 from etcdpilot.files.writing import write_again
+from etcdpilot.libs.saved_text import saved_like
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, LeftUnhealthy, StalePlanError
 from etcdpilot.model.etcd.learners import without_learners
+from etcdpilot.model.inputs import CLUSTER_FILE
 from etcdpilot.model.plans.events import Event, Planned
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
@@ -480,7 +482,7 @@ def replace_text(path: Path, before: str, after: str) -> None:
             f"{path} was changed while this command was waiting. Nothing was done.",
             remedy="Run the same command again. It uses the new file.",
         )
-    write_again(place, after.encode())
+    write_again(place, saved_like(read_bytes(place, CLUSTER_FILE), after))
 
 
 def forget_replaced(path: Path, text: str, wanted: ClusterSpec) -> None:

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from pathlib import Path
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import TlsProblem, Unavailable
-from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.etcd.tls_files import read_client_files
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
@@ -30,35 +29,11 @@ def config_of(access: ClientAccess, password: str = "") -> ClientConfig:
         raise SpecError("--cert and --key must be used together.", remedy="Pass both, or neither.")
     credentials = None
     if access.cacert or access.cert:
-        credentials = TlsCredentials(
-            read_pem(access.cacert),
-            read_pem(access.cert),
-            read_pem(access.key, is_key=True),
-            access.cacert,
-            access.cert,
-        )
+        ca, chain, key = read_client_files(access.cacert, access.cert, access.key)
+        credentials = TlsCredentials(ca, chain, key, access.cacert, access.cert)
     config = ClientConfig(access.endpoints, credentials, access.user or None, password)
     endpoints = [Endpoint.parse(url) for url in config.urls.values()]
     return replace(config, installed=members_at(endpoints, find_own_etcds() if endpoints else ()))
-
-
-def read_pem(path: str, *, is_key: bool = False) -> bytes:
-    return clean_pem(read(path), path, is_key=is_key) if path else b""
-
-
-def read(path: str) -> bytes:
-    if not path:
-        return b""
-    try:
-        return Path(path).read_bytes()
-    except OSError as error:
-        raise SpecError(
-            f"{path} cannot be read.",
-            why=f"{error.strerror}.",
-            remedy="Use a copy that this user can read, or run the command as root."
-            if isinstance(error, PermissionError)
-            else "Check the path.",
-        ) from None
 
 
 @asynccontextmanager

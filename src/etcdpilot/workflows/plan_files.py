@@ -15,10 +15,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.files.permissions import require_trusted
+from etcdpilot.files.reading import parse_json, read_text
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError, StalePlanError
+from etcdpilot.model.inputs import SAVED_PLAN
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import (
     change_in,
@@ -107,11 +108,8 @@ def save_plan(path: Path, found: Plan, files: Mapping[str, str]) -> None:
 
 def read_plan(path: Path) -> SavedPlan:
     try:
-        require_trusted(path, "The plan", there=True)
-        document = json.loads(path.read_bytes())
+        document = parse_json(read_text(path, SAVED_PLAN), SAVED_PLAN)
         return SavedPlan(plan_from_document(document), change_in(document), files_in(document))
-    except OSError as error:
-        raise SpecError(f"{path} cannot be read.", why=f"{error.strerror}.") from error
     except ValueError as error:
         if path.suffix in (".yaml", ".yml"):
             raise SpecError(
@@ -120,7 +118,9 @@ def read_plan(path: Path) -> SavedPlan:
             ) from error
         again = Remedy("Write one with this version of etcdpilot:", Command("plan --out plan.json"))
         raise SpecError(
-            f"{path} is not a plan that can be carried out.", why=f"{error}.", remedy=again
+            f"{path} is not a plan that can be carried out.",
+            why=f"{str(error).removesuffix('.')}.",
+            remedy=again,
         ) from error
 
 

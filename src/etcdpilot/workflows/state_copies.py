@@ -7,9 +7,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.files.reading import read_bytes, read_password
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import STATE_EXPORT
 from etcdpilot.state import sealed_copy
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import export_state, import_state, opened_export
@@ -48,10 +50,7 @@ def export_to(chosen: SelectedCluster, path: Path, passphrase: Callable[[], str]
 
 def import_from(chosen: SelectedCluster, source: str, passphrase: Callable[[], str]) -> Path | None:
     """Returns where the earlier files are now, if there were any."""
-    try:
-        sealed = Path(source).read_bytes()
-    except OSError as error:
-        raise SpecError(f"{source} cannot be read.", why=f"{error.strerror}.") from error
+    sealed = read_bytes(Path(source), STATE_EXPORT)
     files = opened_export(sealed, passphrase(), source)
     with locked(StateFolder(chosen.state), "state import", datetime.now(UTC)) as state:
         return import_state(state, chosen.wanted.name, files, source)
@@ -78,7 +77,4 @@ def recovery_secret(public: str, key: str | None, passphrase: Callable[[], str])
             "The private recovery key is missing.",
             remedy=Remedy("Name its file:", Command("state take-over --key FILE", again=True)),
         )
-    try:
-        return Path(key).read_text().strip()
-    except (OSError, UnicodeDecodeError) as error:
-        raise SpecError(f"{key} cannot be read.", why=f"{error}.") from None
+    return read_password(Path(key)).strip()

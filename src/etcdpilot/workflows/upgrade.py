@@ -128,6 +128,7 @@ def complete_release(text: str, wanted: ClusterSpec, directory: str | None) -> s
     from etcdpilot.model.etcd.releases import NEWEST, RECOMMENDED
     from etcdpilot.releases.local_binaries import named
 
+    text = text.removeprefix("v")
     if re.fullmatch(r"\d+\.\d+\.\d+", text):
         return text
     lines = {f"{major}.{minor}": newest for (major, minor), newest in RECOMMENDED.items()}

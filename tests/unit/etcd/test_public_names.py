@@ -15,6 +15,7 @@ from etcdpilot.etcd import other_names
 from etcdpilot.etcd.connecting import settings_of
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import SpecError
+from tests.saved_forms import write_client_files
 
 
 def test_importing_the_package_loads_nothing_else() -> None:
@@ -186,7 +187,7 @@ def test_a_lock_without_acquire_explains_how_to_use_it() -> None:
 
 
 def test_the_variables_of_etcdctl_set_the_endpoints_and_credentials(tmp_path: Path) -> None:
-    (tmp_path / "ca").write_bytes(b"authority")
+    write_client_files(*(tmp_path / name for name in ("ca", "cert", "key")))
     found = settings_of(
         {
             "ETCDCTL_ENDPOINTS": "a:1,b:2",
@@ -203,7 +204,7 @@ def test_the_variables_of_etcdctl_set_the_endpoints_and_credentials(tmp_path: Pa
         "me",
         "secret:word",
     )
-    assert found["tls"] is not None and found["tls"].ca == b"authority"
+    assert found["tls"] is not None and found["tls"].ca == (tmp_path / "ca").read_bytes()
     client = etcdpilot.Client(**found)
     assert client.endpoints == (Endpoint("a", 1, True), Endpoint("b", 2, True))
 
@@ -224,11 +225,12 @@ def test_a_file_that_cannot_be_read_is_named_with_its_variable(tmp_path: Path) -
 
 def test_renewed_certificate_files_are_read_again(tmp_path: Path) -> None:
     paths = [tmp_path / name for name in ("ca", "cert", "key")]
-    for path in paths:
-        path.write_bytes(b"old")
+    write_client_files(*paths)
     tls = etcdpilot.Tls.from_files(*paths)
     assert tls.read_again() == tls
-    paths[1].write_bytes(b"new")
-    assert tls.read_again().cert == b"new"
+    renewed = write_client_files(*paths)
+    assert tls.read_again().cert == renewed
+    paths[2].write_bytes(tls.key)  # in the middle of a renewal
+    assert tls.read_again() is tls
     paths[2].unlink()
     assert tls.read_again() is tls

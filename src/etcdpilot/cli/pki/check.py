@@ -90,6 +90,7 @@ def check(
 async def connect_to_servers(
     urls: tuple[str, ...], trusted: Path | None, cert: Path | None, cert_key: Path | None
 ) -> list[Handshake]:
+    from etcdpilot.files.pem_files import read_pem
     from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_hands
 
     if trusted is None:
@@ -99,10 +100,7 @@ async def connect_to_servers(
     if (cert is None) != (cert_key is None):
         raise click.UsageError("--cert and --cert-key must be used together.")
     identity = ClientPair(cert, cert_key) if cert and cert_key else None
-    try:
-        authorities = trusted.read_bytes()
-    except OSError as error:
-        raise click.UsageError(f"{trusted} cannot be read: {error.strerror}") from None
+    authorities = read_pem(trusted)
     return list(
         await asyncio.gather(
             *(shake_hands(HandshakeTarget(url, authorities, identity)) for url in urls)

@@ -17,7 +17,7 @@ from etcdpilot.console.invocation import (
     shared,
 )
 from etcdpilot.console.text import clean
-from etcdpilot.files.pem_files import clean_pem
+from etcdpilot.files.pem_files import read_pem
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.reading import is_stream
 from etcdpilot.model.advice import Command, Remedy
@@ -68,7 +68,7 @@ def read(path: Path) -> bytes:
     try:
         if not is_stream(path):
             require_trusted(path, "The certificate file", there=True)
-        return clean_pem(path.read_bytes(), str(path))
+        return read_pem(path)
     except OSError as error:
         raise SpecError(f"{path} cannot be read.", why=f"{error.strerror}.") from None
 

@@ -10,7 +10,8 @@ from __future__ import annotations
 import functools
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,6 +22,7 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import Verbs
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import CFSSL_JSON, PEM_FILE, InputKind
 
 if TYPE_CHECKING:
     from etcdpilot.features.cfssl.building import CfsslSigner
@@ -138,12 +140,12 @@ def gencert(
         made = issuing.renew_authority(*read_pair(ca, ca_key), now, passphrase)
     elif initca:
         key = read(ca_key) if ca_key else None
-        text, policy = read_argument(request), read_or_none(config)
+        text, policy = read_argument(request, CFSSL_JSON), read_json(config)
         made = issuing.init_authority(
             text, now, key_pem=key, passphrase=passphrase, configuration=policy
         )
     else:
-        text = read_argument(request)
+        text = read_argument(request, CFSSL_JSON)
         signer = load_signer(ca, ca_key, passphrase_file, config, profile)
         made = issuing.generate(text, signer, now, hostname=hostname)
     hand_out(made, bare)
@@ -174,7 +176,7 @@ def sign(
     text = read_argument(csr or request)
     signer = load_signer(ca, ca_key, passphrase_file, config, profile)
     made = issuing.sign(
-        text, signer, datetime.now(UTC), hostname=hostname, subject_text=read_or_none(subject)
+        text, signer, datetime.now(UTC), hostname=hostname, subject_text=read_json(subject)
     )
     hand_out(made, bare)
 
@@ -191,7 +193,7 @@ def info(cert: str, ca: str, config: str, profile: str, file: str) -> None:
     from etcdpilot.features.cfssl import looking
 
     if ca:
-        click.echo(looking.signer_info(read(ca), read_or_none(config), profile), nl=False)
+        click.echo(looking.signer_info(read(ca), read_json(config), profile), nl=False)
     else:
         click.echo(looking.certificate_info(read_argument(cert or file)), nl=False)
 
@@ -245,7 +247,7 @@ def load_signer(
     from etcdpilot.features.cfssl import issuing
 
     passphrase = read_passphrase(passphrase_file)
-    return issuing.load_signer(*read_pair(ca, ca_key), read_or_none(config), profile, passphrase)
+    return issuing.load_signer(*read_pair(ca, ca_key), read_json(config), profile, passphrase)
 
 
 def hand_out(made: Output, bare: str) -> None:
@@ -276,31 +278,49 @@ def read_pair(ca: str, ca_key: str) -> tuple[bytes, bytes]:
     return read(ca), read(ca_key)
 
 
-def read_argument(name: str) -> bytes:
+def read_argument(name: str, kind: InputKind = PEM_FILE) -> bytes:
     if not name:
         raise CommandFailed(
             "not enough arguments are supplied",
             remedy="Pass the file of the request, or '-' for standard input.",
         )
-    return sys.stdin.buffer.read() if name == "-" else read(name)
+    return read(name, kind)
 
 
-def read_or_none(name: str) -> bytes | None:
-    return read(name) if name else None
+def read_json(name: str) -> bytes | None:
+    return read(name, CFSSL_JSON) if name else None
 
 
-def read(name: str) -> bytes:
+def read(name: str, kind: InputKind = PEM_FILE) -> bytes:
+    from etcdpilot.files import reading
+
+    with like_cfssl(name):
+        if kind is CFSSL_JSON:
+            return reading.read_text(name, kind).encode()
+        return reading.read_bytes(name, kind)
+
+
+@contextmanager
+def like_cfssl(name: str) -> Iterator[None]:
+    """With cfssl's exit code, and its words for a file that cannot be opened."""
+    from etcdpilot.files.reading import UnreadableFile
+
     try:
-        return Path(name).read_bytes()
-    except OSError as error:
-        raise CommandFailed(f"open {name}: {(error.strerror or str(error)).lower()}") from None
+        yield
+    except UnreadableFile as error:
+        raise CommandFailed(f"open {name}: {error.why[:-1].lower()}") from None
+    except SpecError as error:
+        raise CommandFailed(error.what, why=error.why, remedy=error.advice) from None
 
 
 def read_passphrase(name: str) -> bytes | None:
     """From a file, $ETCDPILOT_CA_PASSPHRASE or $ETCDPILOT_PASSPHRASE, never from the command line,
     which every user of the machine can read."""
+    from etcdpilot.files.reading import read_secret
+
     if name:
-        return read(name).rstrip(b"\r\n")
+        with like_cfssl(name):
+            return read_secret(name)
     return (
         os.environb.get(b"ETCDPILOT_CA_PASSPHRASE")
         or os.environb.get(b"ETCDPILOT_PASSPHRASE")

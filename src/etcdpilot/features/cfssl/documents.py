@@ -11,6 +11,9 @@ from datetime import timedelta
 from typing import Any, TypeVar
 
 from etcdpilot.features.cfssl.errors import CfsslError
+from etcdpilot.files.reading import parse_json
+from etcdpilot.libs.saved_text import text_of
+from etcdpilot.model.inputs import CFSSL_JSON
 
 Value = TypeVar("Value")
 
@@ -41,8 +44,8 @@ class JsonObject:
     def read(cls, text: bytes | str, name: str, code: int) -> JsonObject:
         """Parse a whole document. Raises CfsslError if it is not a JSON object."""
         try:
-            document = json.loads(text)
-        except (ValueError, RecursionError) as error:
+            document = parse_json(text if isinstance(text, str) else text_of(text), CFSSL_JSON)
+        except ValueError as error:
             raise CfsslError(code, f"{name} is not JSON: {error}") from None
         return cls(_object(document, name, code), name, code)
 

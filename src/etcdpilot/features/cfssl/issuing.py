@@ -29,6 +29,7 @@ from etcdpilot.features.cfssl.requests import (
     read_request,
     read_subject,
 )
+from etcdpilot.libs.pem import certificate_request
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import name_text
 from etcdpilot.pki.keys import PrivateKey, load_key, public_key_digest, traditional_key_pem
@@ -124,7 +125,7 @@ def sign(
     certificate = signed_leaf(signer, subject, names, request.public_key(), now)
     return Output(
         _pem(certificate),
-        request_text,
+        certificate_request(request_text),
         warnings=advise_on_leaf(certificate, signer, has_names=bool(names)),
     )
 
@@ -157,15 +158,13 @@ def _path_length(authority: x509.Certificate) -> int | None:
 def _load_certificate(pem: bytes) -> x509.Certificate:
     try:
         return load_certificates(pem)[0]
-    except SpecError:
-        raise CfsslError(
-            PARSE_CERTIFICATE, "Failed to decode certificate", why="It is not a certificate in PEM."
-        ) from None
+    except SpecError as error:
+        raise CfsslError(PARSE_CERTIFICATE, "Failed to decode certificate", why=error.why) from None
 
 
 def load_request(pem: bytes) -> x509.CertificateSigningRequest:
     try:
-        request = x509.load_pem_x509_csr(pem)
+        request = x509.load_pem_x509_csr(certificate_request(pem))
     except ValueError:
         why = "It is not a certificate request in PEM."
         raise CfsslError(REQUEST_UNREADABLE, "CSR Decode failed", why=why) from None

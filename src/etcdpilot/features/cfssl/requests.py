@@ -18,7 +18,7 @@ from etcdpilot.features.cfssl.documents import JsonObject
 from etcdpilot.features.cfssl.errors import KEY_GENERATION, REQUEST, REQUEST_INVALID, CfsslError
 from etcdpilot.model.spec.certificates import KeyKind
 from etcdpilot.pki.keys import PrivateKey, make_key
-from etcdpilot.pki.names import NAME_PARTS
+from etcdpilot.pki.names import NAME_PARTS, subject_problem
 
 DEFAULT_AUTHORITY_EXPIRY = timedelta(
     hours=43800
@@ -97,6 +97,10 @@ def read_subject(document: JsonObject) -> x509.Name:
     names = document.sections("names")
     parts = [(part, [name.text(part) for name in names]) for part in PART_ORDER]
     parts += [("CN", [document.text("CN")]), ("serialNumber", [document.text("serialnumber")])]
+    for part, values in parts:
+        for value in filter(None, values):
+            if problem := subject_problem(part, value):
+                raise CfsslError(REQUEST, f"the subject cannot be written: {part} {problem}")
     try:
         return x509.Name([_relative_name(part, values) for part, values in parts if any(values)])
     except ValueError as error:
@@ -109,7 +113,7 @@ def read_hosts(hosts: Iterable[str]) -> AlternativeNames:
     An empty one is passed over: the classic tutorials write `"hosts": [""]` for none.
     """
     found: dict[str, dict[Any, None]] = {"dns": {}, "ip": {}, "mail": {}, "uri": {}, "": {}}
-    for host in hosts:
+    for host in map(str.strip, hosts):
         if host:
             kind, value = _host(host)
             found[kind][value] = None

@@ -22,7 +22,9 @@ from etcdpilot.features.confd.source import (
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings, Resource
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.files.reading import read_text
 from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.inputs import CONFD_TOML
 
 _WRONG = (ResourceOutcome.FAILED, ResourceOutcome.RELOAD_OWED)
 FIRST_PAUSE, LONGEST_PAUSE = 0.1, 10.0
@@ -275,9 +277,12 @@ def find_resources(settings: ConfdSettings, log: ConfdLog) -> FoundResources:
             require_trusted(path, "The confd file")
         try:
             resource = read_resource(
-                path.read_text(), str(path), prefix=settings.prefix, compat=settings.compat
+                read_text(path, CONFD_TOML),
+                str(path),
+                prefix=settings.prefix,
+                compat=settings.compat,
             )
-        except (SpecError, OSError, UnicodeDecodeError) as error:
+        except SpecError as error:
             if settings.compat:
                 raise
             log.error(" ".join(str(error).split("\n")))

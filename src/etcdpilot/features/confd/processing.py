@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from pathlib import Path
@@ -17,13 +18,17 @@ from etcdpilot.features.confd.templates.tree import KeyTree, tree_of
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings, Resource
 from etcdpilot.files.permissions import SAFE, find_weakness
+from etcdpilot.files.reading import read_bytes
 from etcdpilot.libs.gotemplate import Limits, Template
 from etcdpilot.libs.gotemplate.errors import FunctionError, ParseError, TemplateError
 from etcdpilot.libs.gotemplate.executor import execute
 from etcdpilot.libs.gotemplate.functions import function
 from etcdpilot.libs.gotemplate.quoting import quote
 from etcdpilot.libs.gotemplate.values import Func, Value
+from etcdpilot.libs.saved_text import NotText, decoded
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import CONFD_TEMPLATE
 
 
 class ResourceOutcome(Enum):
@@ -131,11 +136,19 @@ class Processor:
     def _parsed(self, path: Path) -> ConfdTemplate:
         self.log.debug(f"Compiling source template {path}")
         try:
-            return ConfdTemplate.parse(
-                path.name, path.read_bytes().decode("utf-8", "surrogateescape")
-            )
-        except ParseError as error:
-            raise ResourceFailed(f"Unable to process template {path}, {error}") from None
+            return ConfdTemplate.parse(path.name, self._template_text(path))
+        except (ParseError, SpecError) as error:
+            cause = " ".join(str(error).split("\n")) if isinstance(error, SpecError) else error
+            raise ResourceFailed(f"Unable to process template {path}, {cause}") from None
+
+    def _template_text(self, path: Path) -> str:
+        """Line ends and bytes of other encodings belong to the file that is written. confd also
+        copies a byte-order mark."""
+        saved = read_bytes(path, CONFD_TEMPLATE)
+        if not self.settings.compat:
+            with suppress(NotText):
+                return decoded(saved)
+        return saved.decode("utf-8", "surrogateescape")
 
     def _render(self, template: ConfdTemplate, entries: Mapping[bytes, bytes]) -> str:
         try:

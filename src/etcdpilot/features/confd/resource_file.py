@@ -7,13 +7,14 @@ unless `compat` asks for confd's way. Unknown keys are ignored, as in confd.
 from __future__ import annotations
 
 import re
-import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from etcdpilot.features.confd.values import Resource
+from etcdpilot.files.reading import parse_toml
 from etcdpilot.model.errors import Problem, SpecError
+from etcdpilot.model.inputs import CONFD_TOML
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 _SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
@@ -31,10 +32,7 @@ def read_resource(text: str, file: str, *, prefix: str = "", compat: bool = Fals
 
 
 def _table(text: str, file: str) -> Mapping[str, Any]:
-    try:
-        document = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        raise SpecError(f"{file} is not valid TOML.", why=str(error)) from None
+    document = parse_toml(text, file, CONFD_TOML)
     table = document.get("template", {})
     return table if isinstance(table, dict) else {}
 

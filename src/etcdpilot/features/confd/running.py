@@ -20,7 +20,9 @@ from etcdpilot.features.confd.settings import CommandLine, read_settings
 from etcdpilot.features.confd.templates.world import SrvAnswer, TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.files.reading import read_text
 from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.inputs import CONFD_TOML
 
 _SIGNALS = {signal.SIGINT: "interrupt", signal.SIGTERM: "terminated"}
 
@@ -35,7 +37,7 @@ def settings_of(line: CommandLine, environment: Mapping[str, str]) -> ConfdSetti
     if file.is_file():
         if line.given.get("compat") != "confd":
             require_trusted(file, "The settings file of confd", there=True)
-        text = file.read_text()
+        text = read_text(file, CONFD_TOML)
     return read_settings(line, text, environment)
 
 

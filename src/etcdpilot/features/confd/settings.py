@@ -6,14 +6,15 @@ flags win, unless `compat` asks for the program's way.
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from etcdpilot.features.confd.log import LEVELS
 from etcdpilot.features.confd.values import FALSE, TRUE, ConfdSettings
+from etcdpilot.files.reading import parse_toml
 from etcdpilot.model.errors import Problem, SpecError
+from etcdpilot.model.inputs import CONFD_TOML
 
 # Flag: the setting it sets. Those of other backends are taken and mean nothing here.
 _SWITCHES = {
@@ -190,6 +191,9 @@ def read_settings(
     values: dict[str, Any] = {name: value for layer in layers for name, value in layer.items()}
     values.pop("files", None)
     values["compat"] = compat
+    if "log_level" in values:  # as logrus reads it
+        level = values["log_level"].lower()
+        values["log_level"] = {"warning": "warn", "trace": "debug"}.get(level, level)
     settings = ConfdSettings(**values)
     if settings.log_level not in LEVELS:
         raise SpecError(f'not a valid level: "{settings.log_level}"')
@@ -203,10 +207,7 @@ def read_settings(
 
 
 def _from_file(text: str, file: str) -> dict[str, Any]:
-    try:
-        document = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
-        raise SpecError(f"{file} is not valid TOML.", why=str(error)) from None
+    document = parse_toml(text, file, CONFD_TOML)
     known = {key.replace("-", "_"): value for key, value in document.items() if key in _FILE_KEYS}
     problems = tuple(_problems(known, file))
     if problems:

@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.tls_context import readable
+from etcdpilot.etcd.tls_files import read_client_files
 from etcdpilot.features.discovery.answering import POLL_SECONDS, DiscoveryHandler, DiscoveryRequest
 from etcdpilot.features.discovery.protocol import DiscoveryResponse, text
 from etcdpilot.features.discovery.registry import Registry
@@ -66,8 +68,6 @@ async def serve(settings: DiscoverySettings, listening: Callable[[], None] = lam
         host=settings.host,
         port=settings.port,
         http=PatientProtocol,
-        ssl_certfile=settings.certificate or None,
-        ssl_keyfile=settings.key or None,
         access_log=False,
         log_level="critical",
         timeout_keep_alive=75,
@@ -78,7 +78,8 @@ async def serve(settings: DiscoverySettings, listening: Callable[[], None] = lam
         lifespan="off",
         ws="none",
     )
-    require_certificate(settings)
+    config.load()
+    config.ssl = server_context(settings)
 
     class Server(uvicorn.Server):
         async def startup(self, sockets: list[socket.socket] | None = None) -> None:
@@ -114,19 +115,22 @@ def opened(path: Path) -> Registry:
         ) from error
 
 
-def require_certificate(settings: DiscoverySettings) -> None:
+def server_context(settings: DiscoverySettings) -> ssl.SSLContext | None:
     if not settings.certificate:
-        return
+        return None
+    _, chain, key = read_client_files(
+        None, settings.certificate, settings.key or settings.certificate
+    )
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     try:
-        ssl.create_default_context(ssl.Purpose.CLIENT_AUTH).load_cert_chain(
-            settings.certificate, settings.key
-        )
-    except OSError as error:  # ssl.SSLError is one
+        with readable(chain) as certificates, readable(key) as private:
+            context.load_cert_chain(certificates, private)
+    except (ssl.SSLError, ValueError) as error:
         raise SpecError(
             f"The certificate {settings.certificate} and the key {settings.key} cannot be used.",
             why=f"{error}.",
-            remedy="Pass a certificate and its unencrypted key, both in PEM.",
         ) from error
+    return context
 
 
 def raise_file_limit() -> None:

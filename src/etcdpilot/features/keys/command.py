@@ -27,6 +27,7 @@ from etcdpilot.features.keys.arguments import (
 from etcdpilot.features.keys.export_commands import diff, export, import_
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.inputs import FLANNEL_NETWORK, KEY_VALUE
 from etcdpilot.model.units import size
 from etcdpilot.rendering.consumers import FLANNEL_PREFIX
 
@@ -326,8 +327,9 @@ def history(where: KeyCluster, output: str, names: tuple[str, ...], secrets: boo
 def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
     """Check flannel's network configuration in a file, and write it to the key PREFIX/config."""
     from etcdpilot.features.keys.flannel import read_network
+    from etcdpilot.files.reading import read_text
 
-    raw = source.read_bytes()
+    raw = read_text(source, FLANNEL_NETWORK).encode()
     network = read_network(raw, str(source))
     key = prefix.rstrip("/") + "/config"
     revision, second = asyncio.run(put_network(where, key, raw))
@@ -356,9 +358,11 @@ async def put_network(where: KeyCluster, key: str, raw: bytes) -> tuple[int, boo
 
 
 def standard_input() -> bytes:
+    from etcdpilot.files.reading import STANDARD_INPUT, read_bytes
+
     if sys.stdin.isatty():
         click.echo("Type the value, then press Ctrl-D.", err=True)
-    return sys.stdin.buffer.read()
+    return read_bytes(STANDARD_INPUT, KEY_VALUE)
 
 
 def lease_id(text: str | None) -> int:

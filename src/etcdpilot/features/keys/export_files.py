@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
-import sys
 import tempfile
 from collections import deque
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -15,8 +13,10 @@ from pathlib import Path
 from typing import BinaryIO
 
 from etcdpilot.features.keys.export_lines import End, Head, Line, Pair, read_line
+from etcdpilot.files.reading import opened, read_lines
 from etcdpilot.files.writing import writing
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import EXPORT_LINE
 
 AT_ONCE = 256
 
@@ -57,12 +57,12 @@ class Exports:
 async def lines_of(source: str, exports: Exports) -> AsyncIterator[Line]:
     """All lines, which are also noted in `exports`. `-` is standard input. SpecError for a line
     that is none: before the first line, unless the input is a pipe, which can be read only once."""
-    with _opened(source) as file:
+    with opened(source) as file:
         if file.seekable():
             start = file.tell()
             _survey(file, source)
             file.seek(start)
-        numbered = enumerate(file, 1)
+        numbered = read_lines(file, source, EXPORT_LINE)
         # In a thread: an input that comes slowly shall not hold up the writes that are on their
         # way.
         while part := await asyncio.to_thread(lambda: list(islice(numbered, AT_ONCE))):
@@ -71,7 +71,7 @@ async def lines_of(source: str, exports: Exports) -> AsyncIterator[Line]:
         exports.end()
 
 
-def _parsed(numbered: Iterable[tuple[int, bytes]], source: str, exports: Exports) -> Iterator[Line]:
+def _parsed(numbered: Iterable[tuple[int, str]], source: str, exports: Exports) -> Iterator[Line]:
     for number, text in numbered:
         if text.strip():
             line = read_line(text, number, source)
@@ -81,7 +81,7 @@ def _parsed(numbered: Iterable[tuple[int, bytes]], source: str, exports: Exports
 
 def _survey(file: BinaryIO, source: str) -> Exports:
     exports = Exports()
-    deque(_parsed(enumerate(file, 1), source, exports), maxlen=0)
+    deque(_parsed(read_lines(file, source, EXPORT_LINE), source, exports), maxlen=0)
     exports.end()
     return exports
 
@@ -101,17 +101,25 @@ def _require_one_export(file: BinaryIO, source: str) -> None:
 
 def is_export(word: str) -> bool:
     """Whether an argument names a file or a pipe, such as `<(…)` in a shell, and not a prefix."""
-    return word == "-" or Path(word).is_file() or Path(word).is_fifo()
+    if word == "-" or Path(word).is_file() or Path(word).is_fifo():
+        return True
+    if word.startswith(("./", "../")) or word.endswith((".jsonl", ".jsonl.gz")):
+        raise SpecError(
+            f"{word} is not a file.",
+            why="Its name looks like that of an export, so it was not taken for a prefix.",
+            remedy="Check the path. To compare keys with such a prefix, export them first.",
+        )
+    return False
 
 
 async def pairs_of(source: str) -> AsyncIterator[tuple[bytes, bytes]]:
     """Keys without the prefix that was exported, and their values, in the order of bytes."""
     prefix, last = b"", b""
-    with _opened(source) as given, _seekable(given) as file:
+    with opened(source) as given, _seekable(given, source) as file:
         start = file.tell()
         _require_one_export(file, source)
         file.seek(start)
-        for line in _parsed(enumerate(file, 1), source, Exports()):
+        for line in _parsed(read_lines(file, source, EXPORT_LINE), source, Exports()):
             if isinstance(line, Head):
                 prefix = line.prefix
             elif isinstance(line, Pair):
@@ -124,25 +132,13 @@ async def pairs_of(source: str) -> AsyncIterator[tuple[bytes, bytes]]:
 
 
 @contextmanager
-def _seekable(file: BinaryIO) -> Iterator[BinaryIO]:
+def _seekable(file: BinaryIO, source: str) -> Iterator[BinaryIO]:
     """A pipe is copied to a file without a name."""
     if file.seekable():
         yield file
         return
     with tempfile.TemporaryFile() as copy:
         with writing(Path(tempfile.gettempdir())):
-            shutil.copyfileobj(file, copy)
+            copy.writelines(text.encode() for _, text in read_lines(file, source, EXPORT_LINE))
             copy.seek(0)
         yield copy
-
-
-@contextmanager
-def _opened(source: str) -> Iterator[BinaryIO]:
-    if source == "-":
-        yield sys.stdin.buffer
-        return
-    try:
-        with Path(source).open("rb") as file:
-            yield file
-    except OSError as error:
-        raise SpecError(f"{source} cannot be read.", why=error.strerror or str(error)) from None

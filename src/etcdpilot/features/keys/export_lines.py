@@ -14,6 +14,7 @@ import base64
 import binascii
 import json
 
+from etcdpilot.files.reading import json_mistake
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -75,7 +76,7 @@ def write_line(line: Line) -> str:
     return text if text.isprintable() else json.dumps(fields)
 
 
-def read_line(text: bytes, number: int, source: str) -> Line:
+def read_line(text: str, number: int, source: str) -> Line:
     """SpecError that names the line where it is none of an export's."""
     try:
         fields = json.loads(text)
@@ -83,16 +84,21 @@ def read_line(text: bytes, number: int, source: str) -> Line:
             raise ValueError("it is not a JSON object")
         return _line(fields)
     except (ValueError, KeyError, TypeError, RecursionError, binascii.Error) as wrong:
+        why = str(wrong) or type(wrong).__name__
+        if isinstance(wrong, json.JSONDecodeError):
+            why = f"Column {wrong.pos + 1}: {json_mistake(text, wrong.pos) or wrong.msg}."
+        elif isinstance(wrong, RecursionError):
+            why = "It is nested deeply, but an export has one flat object in each line."
         raise SpecError(
             f"{source}:{number} is not a line of a key export.",
-            why=str(wrong) or type(wrong).__name__,
+            why=why,
             remedy=Remedy("To export keys:", Command("kv export PREFIX > FILE")),
         ) from None
 
 
 def _line(fields: dict[str, object]) -> Line:
     if fields.get("etcdpilot") == FORMAT:
-        if fields["version"] != VERSION:
+        if _number(fields, "version") != VERSION:
             raise ValueError(
                 f"its format has version {fields['version']}, but this etcdpilot reads only version {VERSION}"
             )
@@ -118,15 +124,19 @@ def _bytes(fields: dict[str, object], name: str) -> bytes:
     if isinstance(text, str):
         return text.encode()
     encoded = fields.get(f"{name}_base64")
+    if text is not None:
+        raise ValueError(f"its {name} is not a text; put it in double quotes")
     if not isinstance(encoded, str):
         raise ValueError(f"it contains neither {name} nor {name}_base64")
     return base64.b64decode(encoded, validate=True)
 
 
 def _number(fields: dict[str, object], name: str) -> int:
-    value = fields[name]
+    value = fields.get(name)
     if not isinstance(value, int):
-        raise ValueError(f"{name} is not a number")
+        raise ValueError(
+            f"{name} is {'missing' if value is None else 'not a number without quotes'}"
+        )
     return value
 
 

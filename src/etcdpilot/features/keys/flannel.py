@@ -8,12 +8,13 @@ an impossible value and fails later, that too is a problem here.
 from __future__ import annotations
 
 import ipaddress
-import json
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from etcdpilot.files.reading import parse_json
 from etcdpilot.model.errors import Problem, SpecError
+from etcdpilot.model.inputs import FLANNEL_NETWORK
 
 BACKENDS = (
     *("vxlan", "host-gw", "udp", "wireguard", "ipip", "ipsec"),
@@ -70,8 +71,8 @@ def read_network(raw: bytes, source: str) -> FlannelNetwork:
 def _fields(raw: bytes, source: str) -> dict[str, Any]:
     """By their names in small letters: Go, and so flannel, does not mind how they are written."""
     try:
-        found = json.loads(raw.decode())
-    except (ValueError, RecursionError) as wrong:
+        found = parse_json(raw.decode(), FLANNEL_NETWORK)
+    except ValueError as wrong:
         raise SpecError(f"{source} is not JSON.", why=str(wrong)) from None
     if not isinstance(found, dict):
         raise SpecError(

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import os
 import re
-import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from etcdpilot.features.lint.saved import saved_like, text_of
 from etcdpilot.features.lint.texts import Document
+from etcdpilot.files.reading import as_text, read_bytes
 from etcdpilot.files.writing import write_again
+from etcdpilot.libs.saved_text import saved_like
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import LINTED_FILE
 
 INSTALLED = ("/etc/systemd/", "/lib/systemd/", "/usr/lib/systemd/", "/run/systemd/")
-LARGEST = 10 * 2**20
 
 
 def read_documents(names: Sequence[str]) -> list[Document]:
@@ -36,25 +36,8 @@ def read_documents(names: Sequence[str]) -> list[Document]:
 
 
 def _document(name: str) -> Document:
-    saved = _bytes(name)
-    try:
-        return Document(name, text_of(saved), saved)
-    except UnicodeDecodeError:
-        raise SpecError(f"{name} is not a text in UTF-8.") from None
-
-
-def _bytes(name: str) -> bytes:
-    try:
-        if name == "-":
-            return sys.stdin.buffer.read()
-        path = Path(name)
-        if not path.is_file() and not path.is_fifo():
-            raise SpecError(f"{name} is not a file.")
-        if path.stat().st_size > LARGEST:
-            raise SpecError(f"{name} is too large.", why="Texts may have up to 10 MiB.")
-        return path.read_bytes()
-    except OSError as error:
-        raise SpecError(f"{name} cannot be read.", why=f"{error.strerror}.") from None
+    saved = read_bytes(name, LINTED_FILE)
+    return Document(name, as_text(saved, name), saved)
 
 
 def _environment_files(unit: Document) -> Iterator[Path]:
@@ -69,7 +52,10 @@ def _environment_files(unit: Document) -> Iterator[Path]:
 
 def require_unchanged(document: Document) -> None:
     """SpecError unless the file is still as it was read: an editor may have saved it meanwhile."""
-    if not Path(document.name).is_file() or _bytes(document.name) != document.saved:
+    if (
+        not Path(document.name).is_file()
+        or read_bytes(document.name, LINTED_FILE) != document.saved
+    ):
         raise SpecError(
             f"{document.name} has changed since it was read, or is not a regular file. Nothing was written.",
             remedy="Run the same command again, with the path of a file.",

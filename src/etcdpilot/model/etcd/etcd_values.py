@@ -38,6 +38,7 @@ NANOSECONDS = {
     "h": 3600 * 10**9,
 }
 LARGEST = {OptionKind.INT: 2**63 - 1, OptionKind.UINT: 2**64 - 1, OptionKind.BYTES: 2**63 - 1}
+TOO_FEW_BYTES = {"quota-backend-bytes": 16384, "max-request-bytes": 32}
 ROTATION_KEYS = {
     "maxsize": int,
     "maxage": int,
@@ -119,6 +120,21 @@ def check_together(values: Mapping[str, str]) -> dict[str, str]:
             "has LeaseCheckpointPersist=true, which also needs LeaseCheckpoint=true"
         )
     return wrong
+
+
+def why_not_meant(name: str, value: str) -> str:
+    """For a value that etcd accepts, but that was surely meant in another unit: the end of a
+    sentence that begins with the option. Otherwise empty."""
+    number = int(value) if PLAIN.fullmatch(value) else 0
+    if name in ("quota-backend-bytes", "max-request-bytes") and 0 < number <= TOO_FEW_BYTES[name]:
+        unit = "GiB" if name == "quota-backend-bytes" and number <= 100 else "MiB"
+        return (
+            f"is {number} bytes, so etcd refuses every write; "
+            f"{number} {unit} are {number * UNITS[unit]} bytes"
+        )
+    if name == "election-timeout" and 0 < number < 20:
+        return f"is {number} milliseconds; {number} seconds are {number * 1000}"
+    return ""
 
 
 def _boolean(text: str) -> str:
@@ -279,7 +295,7 @@ def _json(text: str) -> str:
     """The settings of log rotation; etcd ignores a key that it does not know."""
     try:
         read = json.loads(text)
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         raise ValueError(f"is not valid JSON: {error}") from error
     if not isinstance(read, dict):
         raise ValueError("must be a JSON object")

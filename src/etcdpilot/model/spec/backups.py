@@ -20,6 +20,16 @@ UNITS = {
     "h": timedelta(hours=1),
     "m": timedelta(minutes=1),
 }
+UNIT_WORDS = {  # without the s of the plural, so that `s` itself is empty
+    **dict.fromkeys(("year", "yr"), UNITS["y"]),
+    **dict.fromkeys(("month", "mo"), UNITS["y"] / 12),
+    "week": UNITS["w"],
+    "day": UNITS["d"],
+    **dict.fromkeys(("hour", "hr"), UNITS["h"]),
+    **dict.fromkeys(("minute", "min"), UNITS["m"]),
+    **dict.fromkeys(("second", "sec", ""), timedelta(seconds=1)),
+}
+PART = r"([0-9]{1,9}(?:\.[0-9]{1,9})?) ?([A-Za-z]+)"
 LONGEST = 100 * UNITS["y"]
 
 
@@ -60,12 +70,33 @@ class LastBackup:
     proved_at: datetime
 
 
+def duration_of(text: str) -> timedelta | None:
+    """`90d`, `1h30m`, `1.5h`, `2 years`, `8760h0m0s`; None for anything else. A year has 365 days.
+    `M` is refused: it may mean minutes or months."""
+    if len(text) > 60 or not re.fullmatch(rf"(?:{PART} ?)+", text):
+        return None
+    seconds = 0.0
+    for number, word in re.findall(PART, text):
+        unit = UNITS.get(word.lower()) or UNIT_WORDS.get(word.lower().removesuffix("s"))
+        if word == "M" or unit is None:
+            return None
+        seconds += float(number) * unit.total_seconds()
+    return timedelta(seconds=round(min(seconds, 2 * LONGEST.total_seconds())))
+
+
+def plain_schedule(schedule: str) -> str:
+    """The spelling from which timers are made: a word, or one number with one letter."""
+    every = interval_of(schedule)
+    if schedule.lower() in WORDS or re.fullmatch(r"[0-9]+[ywdhm]", schedule):
+        return schedule.lower()
+    return next(f"{every // unit}{letter}" for letter, unit in UNITS.items() if not every % unit)
+
+
 def interval_of(schedule: str) -> timedelta:
     """`hourly`, `daily`, `weekly`, or `6h`; ValueError for anything else."""
-    if schedule in WORDS:
-        return WORDS[schedule]
-    found = re.fullmatch(r"([0-9]{1,6})([ywdhm])", schedule)
-    every = int(found[1]) * UNITS[found[2]] if found else timedelta(0)
+    every = WORDS.get(schedule.lower()) or duration_of(schedule)
+    if every is None or every % UNITS["m"]:
+        every = timedelta(0)
     if not timedelta(0) < every <= LONGEST:
         raise ValueError(
             f"{schedule[:60]!a} is not a valid schedule; write hourly, daily, weekly or an interval such as 6h"

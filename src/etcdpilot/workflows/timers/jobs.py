@@ -10,7 +10,7 @@ from pathlib import Path
 from etcdpilot.files.permissions import find_weakness, own_code, user_name
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.spec.backups import DAILY
+from etcdpilot.model.spec.backups import DAILY, plain_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import (
@@ -132,6 +132,7 @@ def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
 def job_for(chosen: SelectedCluster, unit: str, words: tuple[str, ...], schedule: str) -> Job:
     """Secrets go into a file that only root can read."""
     require_schedule(schedule)
+    schedule = plain_schedule(schedule)
     require_password_file(chosen)
     file, state = str(chosen.file.absolute()), str(chosen.state.absolute())
     secrets = str(scheduling.SECRETS / f"{unit}.env")
