@@ -279,9 +279,9 @@ SERVICES = (DEBIAN, KUBERNETES, ALLBLUE, MASTERS, CONF, KUBESPRAY, ETCDADM, ROLE
 
 def build(
     hosts: Sequence[Host], layout: Layout, etcd: Etcd, *, later: Sequence[Host] = (), first: int = 1
-) -> None:
+) -> Authority:
     """Install and start etcd with this layout on the hosts. The certificates also cover hosts that
-    join `later`. `first`: the number in the name of the first member."""
+    join `later`. `first`: the number in the name of the first member. Returns the CA."""
     now = datetime.now(UTC)
     signer = make_authority(AuthoritySpec("ca", "kubernetes", key=KeyKind.RSA_2048), now)
     names = {host: layout.members.format(number=number) for number, host in enumerate(hosts, first)}
@@ -307,6 +307,7 @@ def build(
         else:
             words = layout.flags.format(name=names[host], address=host.address, cluster=cluster)
             host.run(f"cd /root; setsid {layout.program} {words} >/root/etcd.log 2>&1 </dev/null &")
+    return signer
 
 
 def install(host: Host, layout: Layout, filled: Callable[[str], str], etcd: Etcd) -> None:

@@ -49,7 +49,7 @@ def adopted(site: Site, hosts: Sequence[Host]) -> Site:
         where = [host.address for host in hosts]
         done = site.run("adopt", "--name", site.name, *where, code=None)
         said = done.stdout
-        return done.returncode == 0
+        return done.returncode == 0 and "Nothing was changed" not in done.stderr
 
     until(is_described, 60)
     source = f"source: {{directory: {ETCD[OLD].directory}}}"

@@ -324,7 +324,7 @@ class HostsPlace(Place):
         members, later = hosts[: sequence.members], hosts[sequence.members :]
         foreign_layouts.build(members, layout, Etcd(sequence.release, folder), later=later, first=0)
         words = ("adopt", *(host.address for host in members))
-        until(lambda: self.site.run(*words, code=None).returncode == 0, BOOT)
+        until(lambda: is_adopted_at_work(self.site.run(*words, code=None)), BOOT)
         described = self.site.run(*words).stdout
         section = re.search(r"(?m)^etcd:.*\n(?: .*\n)*", described)
         assert section is not None, described
@@ -451,3 +451,8 @@ def run_etcdpilot(*words: str) -> list[str]:
 def interrupted_command(moment: str, *words: str) -> list[str]:
     """Runs etcdpilot, and stops or kills it at a moment of its journal (see `crash_injection`)."""
     return [sys.executable, *WITH_CRASH, moment, *words]
+
+
+def is_adopted_at_work(done: subprocess.CompletedProcess[str]) -> bool:
+    """`adopt` also describes members that have not met yet, and then suggests a repair."""
+    return done.returncode == 0 and "Nothing was changed" not in done.stderr

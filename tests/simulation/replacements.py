@@ -28,14 +28,14 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.old_logs import LogEnd
-from etcdpilot.observing import clock, consumers, handshake, listeners, own_machine
+from etcdpilot.observing import clock, consumers, found_members, handshake, listeners, own_machine
 from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting
 from etcdpilot.rendering import marker, running
 from etcdpilot.state.declaring import Stored
 from etcdpilot.workflows import asking, backups, cluster_file, replaying
 from tests.simulation.world.connection import MemoryConnection
-from tests.simulation.world.host import MemoryHost, NotSimulated
+from tests.simulation.world.host import MemoryHost, NotSimulated, start_evidence_of
 from tests.simulation.world.network import Network
 from tests.simulation.world.patroni import PatroniHost
 from tests.simulation.world.time import EPOCH, InlineThread, VirtualLoop
@@ -91,6 +91,9 @@ def of_etcdpilot(stage):
     async def apply_log(copy, etcd):
         return replaying.progress_of(copy / "member/snap/db")
 
+    async def start_evidence(host, member):
+        return start_evidence_of(host.machine, found_members.question_of(member))
+
     return {
         ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),
         connections.Connection: lambda *given: MemoryConnection(stage.network, *given),
@@ -98,6 +101,7 @@ def of_etcdpilot(stage):
         handshake.shake_hands: lambda *given, **more: stage.network.shake_hands(*given, **more),
         handshake.served_chain: lambda *given: stage.network.served_chain(*given),
         listeners.certificate_end: lambda *given: stage.network.certificate_end(*given),
+        found_members.start_evidence: start_evidence,
         # A simulated database contains its whole log, and a binary is a text with its release.
         replaying.apply_log: apply_log,
         wal_extent.log_end: lambda wal: LogEnd(

@@ -41,7 +41,6 @@ def test_a_pause_of_the_user_stays_although_etcdpilot_has_paused_before(begin):
 
 
 CHANGES = {
-    "stopped": lambda user: user.type("down"),
     "moved": lambda user: user.type("migrate " + " ".join(f"--to {each}" for each in HOSTS[3:6])),
     "data moved": lambda user: edit(user, "data", 0),
     "rotated": lambda user: user.type("pki rotate-ca"),
@@ -66,8 +65,9 @@ def test_an_adopted_cluster_is_recognized_as_managed(begin, change, has_recovery
     settle(user)
 
 
-def test_an_adopted_cluster_with_installed_certificates_is_started_without_its_state(begin):
-    user = begin(origin="adopted", tls="given")
+@pytest.mark.parametrize("tls", ["own", "given"])
+def test_an_adopted_cluster_is_started_without_its_state(begin, tls):
+    user = begin(origin="adopted", tls=tls)
     user.type("restart")
     for number in range(3):
         fault(user, "stop", number)

@@ -13,10 +13,9 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from etcdpilot.clusterfile.adopted import AdoptedCluster, RunningMember, adopted_file
+from etcdpilot.clusterfile.adopted import adopted_file
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
-from etcdpilot.clusterfile.write import HostArgument
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.survey import found_etcds
@@ -27,6 +26,8 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.model.spec.cluster import Adopted, ClusterSpec
 from etcdpilot.model.spec.issuers import installed_issuer
+from etcdpilot.model.spec.logins import HostArgument
+from etcdpilot.model.state.found import AdoptedCluster, FoundMember
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import (
     EtcdObservation,
@@ -46,6 +47,7 @@ from etcdpilot.model.steps.steps import (
     StopMembers,
     WriteFiles,
 )
+from etcdpilot.observing.found_members import of_process
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.planning.checks.adopted import comparable
 from etcdpilot.planning.commands.apply import plan
@@ -59,7 +61,6 @@ from etcdpilot.rendering.running import options_that_differ, running_options
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows import adopted_state, adopting
-from etcdpilot.workflows.adopting import member_of
 from etcdpilot.workflows.machines import document_of
 from etcdpilot.workflows.migrating import next_name
 from tests.doubles.clock import EPOCH
@@ -75,13 +76,13 @@ RECORDED = Path(__file__).parent.parent / "data" / "adopting"
 LAYOUTS = sorted(path.stem for path in RECORDED.glob("*.survey"))
 
 
-def recorded(layout: str) -> RunningMember:
+def recorded(layout: str) -> FoundMember:
     printed = (RECORDED / f"{layout}.survey").read_text().replace("\n", "\0").encode()
     (found,) = found_etcds(printed)
-    return member_of(HostArgument("", "", "10.77.0.11", 0), found, to_leave=False)
+    return of_process(HostArgument("", "", "10.77.0.11", 0), found)
 
 
-def described(member: RunningMember, ca_key: str = "") -> ClusterSpec:
+def described(member: FoundMember, ca_key: str = "") -> ClusterSpec:
     text = adopted_file(AdoptedCluster("prod", "c1", "3.5.30", (member,), ca_key))
     return load(text).spec
 
@@ -108,10 +109,11 @@ def test_new_members_run_as_their_own_user_although_the_adopted_ones_run_as_root
 
 
 def test_adopt_says_that_a_release_is_not_supported(monkeypatch: pytest.MonkeyPatch) -> None:
-    text = adopted_file(AdoptedCluster("prod", "c1", "3.2.21", (recorded(LAYOUTS[0]),)))
+    cluster = AdoptedCluster("prod", "c1", "3.2.21", (recorded(LAYOUTS[0]),))
+    text = adopted_file(cluster)
 
     async def describe(asked):
-        return text
+        return adopting.Adoption(text, cluster)
 
     monkeypatch.setattr("etcdpilot.workflows.adopting.describe", describe)
     ended = CliRunner().invoke(main, ["adopt", "10.77.0.11"])
@@ -139,7 +141,7 @@ def test_with_the_ca_key_etcdpilot_issues_certificates() -> None:
     ("options", "why"),
     [
         ({"auto-tls": "true"}, "creates its own certificates"),
-        ({"cert-file": "/a.pem"}, "clients need no certificates"),
+        ({"cert-file": "/a.pem"}, "CA of its server certificate was not found"),
         ({"wal-dir": "/fast/wal"}, "write-ahead log"),
     ],
 )
@@ -148,7 +150,7 @@ def test_a_member_that_cannot_be_managed_is_refused_with_the_reason(
 ) -> None:
     login = HostArgument("", "", "10.0.0.11", 0)
     with pytest.raises(Refused) as refused:
-        described(RunningMember(login, "etcd", "etcd", "/var/lib/etcd", options))
+        described(FoundMember(login, "etcd", "etcd", "/var/lib/etcd", options))
     assert why in refused.value.why
 
 
@@ -307,8 +309,8 @@ async def test_the_copied_certificate_of_a_member_is_copied_again_before_it_expi
     writing(state).write_operator(
         KeptPair(old.certificate.decode(), old.key.decode()), old.ca.decode()
     )
-    monkeypatch.setattr(adopted_state, "any_running", nothing)
-    monkeypatch.setattr(adopted_state, "trust_of", newest)
+    monkeypatch.setattr(adopted_state, "encrypted_members", nothing)
+    monkeypatch.setattr(adopted_state, "best_trust", newest)
     wanted = described(recorded("kubespray"))
     await adopted_state.renew_copy(wanted, state, hosts_of(wanted))
     assert state.operator().certificate.encode() == (new if copied else old).certificate
@@ -340,10 +342,10 @@ async def test_a_process_whose_options_cannot_be_read_is_not_adopted(
 ) -> None:
     options = {"name": "a", "advertise-client-urls": "://;"}
 
-    async def running_member(login: HostArgument, *_: object, to_leave: bool) -> RunningMember:
-        return RunningMember(login, "", "nobody", "/tmp/x", options)
+    async def read_hosts_of(hosts: adopting.Hosts, _: object) -> tuple[list[FoundMember], list]:
+        return [FoundMember(login, "", "nobody", "/tmp/x", options) for login in hosts], []
 
-    monkeypatch.setattr(adopting, "running_member", running_member)
+    monkeypatch.setattr(adopting, "read_hosts_of", read_hosts_of)
     with pytest.raises(Refused, match="options that cannot be read"):
         await adopting.describe(adopting.AdoptionOptions(("10.0.0.1",)))
 

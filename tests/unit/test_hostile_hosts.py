@@ -39,13 +39,13 @@ from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.state.observation import DataObservation, Machine, ServiceObservation
 from etcdpilot.observing.cluster import look
 from etcdpilot.observing.consumers import FILES, consumers_in, probes_in
+from etcdpilot.observing.found_members import content_of
 from etcdpilot.observing.members import own_status
 from etcdpilot.observing.metrics import read_arguments, read_metrics
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.pki.reading import read_certificate
 from etcdpilot.rendering.consumer_settings import document_of
 from etcdpilot.rendering.running import configured_options
-from etcdpilot.workflows.adopted_state import content_of
 from tests.unit import doctor_evidence
 from tests.unit.clusters import cluster
 

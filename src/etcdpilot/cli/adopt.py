@@ -26,23 +26,55 @@ import click
     metavar="FILE",
     help="Key of the cluster's certificate authority, if it is on this machine.",
 )
+@click.option(
+    "--user",
+    default=None,
+    metavar="NAME[:PASSWORD]",
+    help="etcd user with the role root, if authentication is enabled. The password is asked for, or read from "
+    "$ETCDPILOT_PASSWORD. The user for SSH is part of each host: USER@HOST.",
+)
+@click.option(
+    "--etcd-dir",
+    type=click.Path(exists=True, file_okay=False, resolve_path=True),
+    help="Directory with etcd, etcdctl and etcdutl of the cluster's release, so that repairs download nothing.",
+)
 def adopt(
-    hosts: tuple[str, ...], name: str, identity: str, accept_new_host_keys: bool, ca_key: str
+    hosts: tuple[str, ...],
+    name: str,
+    identity: str,
+    accept_new_host_keys: bool,
+    ca_key: str,
+    user: str | None,
+    etcd_dir: str | None,
 ) -> None:
-    """Print the cluster file of a running cluster that something else has built: etcdpilot adopt
-    10.0.1.10 10.0.1.11 10.0.1.12 > cluster.yaml
+    """Print the cluster file of a cluster that something else has built: etcdpilot adopt 10.0.1.10
+    10.0.1.11 10.0.1.12 > cluster.yaml
 
     Pass the hosts of all members, each as USER@HOST:PORT if needed, with the port of SSH. Nothing
     is changed on them. Each member keeps its unit and its etcd binary until a change restarts the
     member. Its options stay the same.
+
+    The cluster may be broken, and hosts may be missing. Then it is read from its units,
+    certificates and data, and the command that repairs it is named.
     """
-    from etcdpilot.clusterfile.load import load
+    from etcdpilot.console.adoption import adoption_text
+    from etcdpilot.console.advice import repeat_only_options, say
+    from etcdpilot.console.endpoints import ExternalCluster
     from etcdpilot.model.etcd.releases import warnings_when_building
+    from etcdpilot.model.etcd.versions import Version
     from etcdpilot.workflows.adopting import AdoptionOptions, describe
 
-    asked = AdoptionOptions(hosts, name, identity, accept_new_host_keys, ca_key)
-    text = asyncio.run(describe(asked))
-    click.echo(text, nl=False)
-    release = load(text).spec.version
-    for warning in warnings_when_building(release) if release else ():
+    repeat_only_options()
+    login, password = ExternalCluster(user=user).login()
+    asked = AdoptionOptions(
+        *(hosts, name, identity, accept_new_host_keys, ca_key),
+        user=login or "",
+        password=password,
+        etcd_dir=etcd_dir or "",
+    )
+    adoption = asyncio.run(describe(asked))
+    click.echo(adoption.text, nl=False)
+    for warning in warnings_when_building(Version.parse(adoption.cluster.version)):
         click.echo(f"! {warning}", err=True)
+    if said := adoption_text(adoption):
+        say(said, err=True)

@@ -110,7 +110,7 @@ def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> Sel
 
     path = Path(file or "cluster.yaml")
     if asked.hosts and not path.exists():
-        write_private(path, asyncio.run(describe(asked)).encode(), 0o644)
+        write_private(path, asyncio.run(describe(asked)).text.encode(), 0o644)
         click.echo(f"{path} describes the running cluster now.", err=True)
     try:
         return select_cluster(str(path) if asked.hosts else file, state)

@@ -1,8 +1,7 @@
-"""Describes a running cluster that something else has built as a cluster file."""
+"""Describes a cluster that something else has built as a cluster file."""
 
 from __future__ import annotations
 
-import posixpath
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -10,14 +9,14 @@ from typing import Any
 import yaml
 
 from etcdpilot.clusterfile.managed_options import OWNED_OPTIONS
-from etcdpilot.clusterfile.write import SCHEMA_LINE, HostArgument
-from etcdpilot.libs.values import dataclass
+from etcdpilot.clusterfile.write import SCHEMA_LINE
 from etcdpilot.model.addresses import MemberUrl, bracketed
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import quoted
 from etcdpilot.model.spec.cluster import CERTIFICATE_ROLES
+from etcdpilot.model.state.found import AdoptedCluster, FoundMember
 
 DEFAULT_TOKEN = "etcd-cluster"
 # Keys of the section `tls-files`, and the options that name these files.
@@ -31,53 +30,6 @@ FILE_OPTIONS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class RunningMember:
-    """A member as it runs, and how its host is reached. `options`: with absolute paths."""
-
-    login: HostArgument
-    unit: str  # its systemd service; empty if it runs without one
-    user: str
-    data: str
-    options: Mapping[str, str]
-
-    @property
-    def name(self) -> str:
-        return self.options.get("name", "default")
-
-    def urls(self, option: str) -> list[str]:
-        """Of an option that lists URLs, or etcd's defaults."""
-        port = 2379 if "client" in option else 2380
-        value = self.options.get(option) or f"http://localhost:{port}"
-        return [url.strip() for url in value.split(",")]
-
-    @property
-    def is_static_pod(self) -> bool:
-        """Whether `unit` is a manifest, with which the kubelet starts it."""
-        return self.unit.startswith("/")
-
-    @property
-    def is_encrypted(self) -> bool:
-        urls = (*self.urls("listen-client-urls"), *self.urls("listen-peer-urls"))
-        return any(url.startswith("https:") for url in urls)
-
-
-@dataclass(frozen=True, slots=True)
-class AdoptedCluster:
-    """What the cluster file is written from. `ca_key`: its path, or empty. `api_servers`: members
-    beside which the kubelet runs a kube-apiserver."""
-
-    name: str
-    cluster_id: str
-    version: str
-    members: tuple[RunningMember, ...]
-    ca_key: str = ""
-    ca_key_here: bool = False  # a file on this machine
-    identity: str = ""
-    accept_new: bool = False
-    api_servers: tuple[RunningMember, ...] = ()
-
-
 def adopted_file(cluster: AdoptedCluster) -> str:
     """The text of the cluster file. Refused if etcdpilot cannot manage such a member."""
     for member in cluster.members:
@@ -85,7 +37,7 @@ def adopted_file(cluster: AdoptedCluster) -> str:
     body = yaml.safe_dump(
         document(cluster), sort_keys=False, default_flow_style=None, width=100, allow_unicode=True
     )
-    return f"{SCHEMA_LINE}\n# Written by `etcdpilot adopt` from the running members.\n{body}"
+    return f"{SCHEMA_LINE}\n# Written by `etcdpilot adopt` from what it found on the hosts.\n{body}"
 
 
 def document(cluster: AdoptedCluster) -> dict[str, Any]:
@@ -107,6 +59,8 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
         "hosts": {"ssh": ssh, **nested(hosts)},
         "tls": {"mode": "off"},
     }
+    if cluster.etcd_dir:
+        written["etcd"]["source"] = {"directory": cluster.etcd_dir}
     files: list[dict[str, str]] = [{} for _ in members]
     if any(member.is_encrypted for member in members):
         if cluster.ca_key:
@@ -114,6 +68,9 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
         else:
             same, files = split([files_of(member) for member in members])
             written["tls"] = {"certificates": "installed", **({"files": same} if same else {})}
+        release = Version.parse(cluster.version)
+        if not any(member.needs_client_certificates(release) for member in members):
+            written["tls"]["client-certificates"] = False
     written["members"] = [
         {
             **login_of(member),
@@ -126,10 +83,15 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
     ]
     if cluster.api_servers:
         written["consumers"] = consumers_of(cluster.api_servers)
-    written["adopted"] = {"cluster-id": cluster.cluster_id}
-    if cluster.ca_key:
-        written["adopted"]["ca-key-file" if cluster.ca_key_here else "ca-key"] = cluster.ca_key
-    return written
+    return written | {"adopted": adopted_section(cluster)}
+
+
+def adopted_section(cluster: AdoptedCluster) -> dict[str, Any]:
+    section = {
+        "cluster-id": cluster.cluster_id,
+        "ca-key-file" if cluster.ca_key_here else "ca-key": cluster.ca_key,
+    }
+    return {key: value for key, value in section.items() if value}
 
 
 def only_for_these(shared: Mapping[str, str]) -> dict[str, str]:
@@ -152,7 +114,7 @@ def split(each: Sequence[Mapping[str, str]]) -> tuple[dict[str, str], list[dict[
     ]
 
 
-def options_of(member: RunningMember, version: str) -> dict[str, str]:
+def options_of(member: FoundMember, version: str) -> dict[str, str]:
     """Options that the cluster file has no other key for, in their present order. etcd ignores
     variables that its release does not know."""
     release = Version.parse(version)
@@ -163,7 +125,7 @@ def options_of(member: RunningMember, version: str) -> dict[str, str]:
     }
 
 
-def place_of(member: RunningMember) -> dict[str, str]:
+def place_of(member: FoundMember) -> dict[str, str]:
     """Settings of `hosts`, by section and key."""
     unit = member.unit or "etcd"  # one that was started by hand becomes a service
     return {"paths.data": member.data, "service.unit": unit, "service.user": member.user}
@@ -177,24 +139,25 @@ def nested(settings: Mapping[str, str]) -> dict[str, dict[str, str]]:
     return found
 
 
-def files_of(member: RunningMember) -> dict[str, str]:
+def files_of(member: FoundMember) -> dict[str, str]:
     """Its certificates. Peers without their own use those of the server."""
     found = {}
     for role in CERTIFICATE_ROLES:
         name = FILE_OPTIONS[role]
-        path = member.options.get(name) or member.options.get(name.removeprefix("peer-"), "")
+        options = {**member.options, "trusted-ca-file": member.authority}
+        path = options.get(name) or options.get(name.removeprefix("peer-"), "")
         if path:
             found[role.replace("_", "-")] = path
     return found
 
 
-def login_of(member: RunningMember) -> dict[str, Any]:
+def login_of(member: FoundMember) -> dict[str, Any]:
     login = member.login
     ssh = {name: value for name, value in (("user", login.user), ("port", login.port)) if value}
     return {"name": member.name, "host": login.host, **({"ssh": ssh} if ssh else {})}
 
 
-def consumers_of(api_servers: Sequence[RunningMember]) -> list[dict[str, Any]]:
+def consumers_of(api_servers: Sequence[FoundMember]) -> list[dict[str, Any]]:
     """One entry for all hosts with the same login."""
     entries: list[dict[str, Any]] = []
     for member in api_servers:
@@ -208,7 +171,7 @@ def consumers_of(api_servers: Sequence[RunningMember]) -> list[dict[str, Any]]:
     return entries
 
 
-def urls_of(member: RunningMember, *, encrypted: bool) -> dict[str, Any]:
+def urls_of(member: FoundMember, *, encrypted: bool) -> dict[str, Any]:
     """Only those that differ from what `address` means."""
     scheme = "https" if encrypted else "http"
     peer = member.urls("initial-advertise-peer-urls")
@@ -232,7 +195,7 @@ def urls_of(member: RunningMember, *, encrypted: bool) -> dict[str, Any]:
     return written | differ
 
 
-def require_manageable(member: RunningMember) -> None:
+def require_manageable(member: FoundMember) -> None:
     """Refused with the first reason why etcdpilot could not restart this member as it is."""
     for is_so, why, remedy in HINDRANCES:
         if is_so(member):
@@ -244,7 +207,7 @@ def require_manageable(member: RunningMember) -> None:
 
 
 MOVE = "Move the cluster to other hosts, or change this option first."
-HINDRANCES: tuple[tuple[Callable[[RunningMember], bool], str, str], ...] = (
+HINDRANCES: tuple[tuple[Callable[[FoundMember], bool], str, str], ...] = (
     (
         lambda member: (
             member.options.get("auto-tls") == "true" and "cert-file" not in member.options
@@ -253,15 +216,12 @@ HINDRANCES: tuple[tuple[Callable[[RunningMember], bool], str, str], ...] = (
         "Give it certificates, or set auto-tls to false.",
     ),
     (
-        lambda member: "cert-file" in member.options and "trusted-ca-file" not in member.options,
-        "Its clients need no certificates, and with etcdpilot they do.",
-        "Give certificates to all clients, and set trusted-ca-file.",
+        lambda member: "cert-file" in member.options and not member.authority,
+        "The CA of its server certificate was not found, so etcdpilot cannot check that certificate.",
+        "Copy the CA certificate to ca.pem, in the directory of its cert-file.",
     ),
     (
-        lambda member: (
-            posixpath.normpath(member.options.get("wal-dir") or member.data)
-            not in (member.data, f"{member.data}/member/wal")
-        ),
+        lambda member: bool(member.wal),
         "Its write-ahead log is in another directory than its data (wal-dir).",
         MOVE,
     ),

@@ -70,7 +70,7 @@ def build(resolved: Document) -> ClusterSpec:
         members=decode(tuple[MemberSpec, ...], resolved["members"]),
         backup=backup(resolved["backup"]),
         upkeep=upkeep(resolved["upkeep"]),
-        adopted=Adopted(**resolved["adopted"]) if resolved["adopted"] else None,
+        adopted=decode(Adopted, resolved["adopted"]) if resolved["adopted"] else None,
         consumers=consumers(resolved["consumers"]),
         auth=auth(resolved.get("auth")),
         unset_timers=tuple(resolved["unset_timers"]),

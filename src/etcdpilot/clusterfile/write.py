@@ -11,20 +11,11 @@ from etcdpilot.clusterfile import fields
 from etcdpilot.libs.yaml_words import plain_or_quoted
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import USUAL_NAME
+from etcdpilot.model.spec.logins import HostArgument
 
 SCHEMA_LINE = """\
 # For help in your editor: etcdpilot schema > etcdpilot.schema.json
 # yaml-language-server: $schema=./etcdpilot.schema.json"""
-
-
-@dataclass(frozen=True, slots=True)
-class HostArgument:
-    """The parts of `[NAME=][USER@]HOST[:PORT]`. Missing ones are empty, or 0."""
-
-    name: str
-    user: str
-    host: str
-    port: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,6 +34,13 @@ def select(cluster: Selection) -> None:
         ctx.obj["selection"] = with_given(cluster, ctx)
 
 
+def repeat_only_options() -> None:
+    """For a command that selects no cluster, and whose advice has other arguments."""
+    ctx = click.get_current_context()
+    if ctx.obj is not None:
+        ctx.obj["selection"] = replace(with_given(Selection(), ctx), arguments=())
+
+
 def with_given(cluster: Selection, ctx: click.Context) -> Selection:
     """With the verb, the arguments and the options on the command line that advice may repeat."""
     arguments: list[str] = []

@@ -11,7 +11,7 @@ import errno
 import os
 import socket
 import threading
-from collections.abc import Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, TypeVar
@@ -25,6 +25,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.locks import printable
 
 Value = TypeVar("Value")
+MOST_ROUNDS = 100
 
 # $1 a mark that no file contains, $2 a pattern for the units to send, or nothing, then the paths.
 # Each part is: the mark, the path, NUL, the content. A folder has its names, each ended by NUL.
@@ -72,28 +73,35 @@ class SshThread:
         self._loop.call_soon_threadsafe(self._loop.stop)
 
 
-class RemoteMachine:
-    """`units`: a pattern for the services that matter. They come with the first files. The methods
-    raise HostFailed, and must not be called from `thread`."""
+class NotSent(Exception):
+    """Its arguments are paths that must be fetched first."""
+
+
+class SentFiles:
+    """The files that a host has sent. `units`: a pattern for the services that matter. They come
+    with the first files."""
 
     is_remote = True
 
-    def __init__(self, login: SshLogin, thread: SshThread, units: str, name: str = "") -> None:
-        self.name, self._thread, self._units = name or login.host, thread, units
-        self.host = SshHost(login.host, login)
+    def __init__(self, host: SshHost, units: str, name: str) -> None:
+        self.host, self._units, self.name = host, units, name
         self._files: dict[str, bytes | None] = {}
-        self._carrying: set[asyncio.Task[None]] = set()
 
     def expect(self, paths: Iterable[str]) -> None:
         wanted = [x for x in dict.fromkeys(paths) if x.startswith("/") and x not in self._files]
         wanted = [each for each in wanted if "\0" not in each]
-        if not wanted and not self._units:
-            return
+        if wanted or self._units:
+            self._require(wanted)
+
+    def _require(self, paths: list[str]) -> None:
+        raise NotSent(*paths)
+
+    async def fetch(self, paths: Sequence[str]) -> None:
         mark = os.urandom(16).hex()
-        reading = self._run("looking for etcd", SEND, mark, self._units, *wanted)
-        parts = (each.partition(b"\0") for each in reading.result().split(mark.encode())[1:])
+        printed = await self._script("looking for etcd", SEND, mark, self._units, *paths)
+        parts = (each.partition(b"\0") for each in printed.split(mark.encode())[1:])
         sent = {path.decode(errors="surrogateescape"): content for path, _, content in parts}
-        self._files |= dict.fromkeys(wanted) | sent
+        self._files |= dict.fromkeys(paths) | sent
         self._units = ""
 
     def read(self, path: str) -> bytes:
@@ -115,13 +123,38 @@ class RemoteMachine:
         return [each for each in units if each.endswith((".service", ".conf"))]
 
     async def run(self, doing: str, script: str, *arguments: str) -> bytes:
-        return await asyncio.wrap_future(self._run(doing, script, *arguments))
+        return await self._script(doing, script, *arguments)
 
-    def _run(self, doing: str, script: str, *arguments: str) -> Future[bytes]:
+    async def _script(self, doing: str, script: str, *arguments: str) -> bytes:
         shell = self.host.shell
-        return self._thread.begin(
-            shell.run(doing, script, *arguments, patience=LOOK_SECONDS, changes=False)
-        )
+        return await shell.run(doing, script, *arguments, patience=LOOK_SECONDS, changes=False)
+
+
+async def read_from(host: SshHost, units: str, reader: Callable[[SentFiles], Value]) -> Value:
+    """For a host of the running event loop. `reader` begins again whenever it needs more files."""
+    files = SentFiles(host, units, host.name)
+    for _ in range(MOST_ROUNDS):
+        try:
+            return reader(files)
+        except NotSent as needed:
+            await files.fetch(needed.args)
+    raise HostFailed(host.name, f"The units on {host.name} refer to too many files.")
+
+
+class RemoteMachine(SentFiles):
+    """Fetches files when they are read. The methods raise HostFailed, and must not be called from
+    `thread`."""
+
+    def __init__(self, login: SshLogin, thread: SshThread, units: str, name: str = "") -> None:
+        super().__init__(SshHost(login.host, login), units, name or login.host)
+        self._thread = thread
+        self._carrying: set[asyncio.Task[None]] = set()
+
+    def _require(self, paths: list[str]) -> None:
+        self._thread.begin(self.fetch(paths)).result()
+
+    async def run(self, doing: str, script: str, *arguments: str) -> bytes:
+        return await asyncio.wrap_future(self._thread.begin(super().run(doing, script, *arguments)))
 
     async def socket_to(self, host: str, port: int) -> socket.socket:
         """Connected to this address, as the host sees it. Runs in `thread`. Unlike a tunnel's

@@ -19,7 +19,7 @@ class FoundEtcd:
     process: Process
     user: str
     unit: str  # its systemd service without the ending, or the path of a static pod's manifest
-    data: str  # the directory of the database that it has open
+    data: str  # the directory of the database that it has open; empty if it has none yet
     in_container: bool
 
 
@@ -76,10 +76,11 @@ def etcd(facts: look.FactLists, manifests: list[str]) -> FoundEtcd:
     unit = facts["service"][0].removesuffix(".service")
     if in_container and manifests:
         unit = manifests[0]
+    data = printable(facts["data"][0])
     return FoundEtcd(
         process,
         facts["user"][0],
         unit,
-        posixpath.normpath(printable(facts["data"][0])),
+        data and posixpath.normpath(data),
         in_container,
     )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import posixpath
 import stat
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import pairwise
 
@@ -24,8 +24,10 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.table_values import AppliedProgress, StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
 from etcdpilot.model.units import size
+from etcdpilot.observing.stored_members import logged_members
 
 # Takes a path, an offset and a length, both multiples of BLOCK. Raises OSError.
 ReadPiece = Callable[[str, int, int], bytes]
@@ -56,6 +58,7 @@ class DatabaseReading:
     progress: AppliedProgress = field(default_factory=AppliedProgress)
     members: tuple[StoredMember, ...] = ()
     is_large: bool = False  # so its keys were not read
+    has_auth: bool = False
 
     @property
     def applied(self) -> int:
@@ -92,6 +95,7 @@ class RaftSnapshot:
     index: int = 0
     voters: frozenset[int] = frozenset()
     damaged: tuple[str, ...] = ()  # the names of newer ones
+    v2_store: bytes | None = None
 
 
 def data_report(
@@ -133,6 +137,8 @@ def data_report(
         member_id=wal.ids[0],
         cluster_id=wal.ids[1],
         members=tuple((as_hex(x.id), x.name, x.peer_urls) for x in database.members),
+        stored=stored_members(database, wal, start),
+        has_auth=database.has_auth,
         voters=max(sum(not x.is_learner for x in database.members), voters_in(wal, start, logs)),
         applied=0 if database.damage else database.applied,
         logged=wal.last,
@@ -175,6 +181,7 @@ def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> Datab
             database = BoltPieces(file, read, min(PIECE, (database.meta.size // BLOCK + 1) * BLOCK))
         tables = read_tables(database)
         found.progress, found.members = tables.progress, tables.members
+        found.has_auth = tables.auth_enabled
         for bucket in () if found.is_large else database.buckets():
             for _ in database.leaves(bucket):
                 pass
@@ -228,7 +235,7 @@ def raft_snapshot(files: list[ListedFile], read: ReadPiece) -> RaftSnapshot:
         if snapshot and crc32c(snapshot) == number(content, 1):
             members = fields(part(part(snapshot, 2), 1))
             voters = frozenset(x for key, x in members if key == 1 and isinstance(x, int))
-            return RaftSnapshot(index_of(file), voters, tuple(damaged))
+            return RaftSnapshot(index_of(file), voters, tuple(damaged), part(snapshot, 1))
         damaged.append(name_of(file))
     return RaftSnapshot(damaged=tuple(damaged))
 
@@ -236,6 +243,27 @@ def raft_snapshot(files: list[ListedFile], read: ReadPiece) -> RaftSnapshot:
 def part(message: bytes, key: int) -> bytes:
     found = numbers_and_texts(message).get(key)
     return found if isinstance(found, bytes) else b""
+
+
+def stored_members(
+    database: DatabaseReading, wal: WalReading, start: RaftSnapshot
+) -> tuple[MemberEntry, ...]:
+    """Who is a member, by raft's files if they can be read. Only the database has the names and
+    the client URLs of all."""
+    named = {
+        x.id: MemberEntry(x.id, x.name, x.peer_urls, x.client_urls, x.is_learner)
+        for x in database.members
+    }
+    if wal.damage or wal.last < database.applied or wal.unbroken_from > start.index + 1:
+        return tuple(named.values())
+    committed = max((database.applied, *(log.committed for log in wal.files)))
+    changes = dict(each for log in wal.files for each in log.changes)
+    counting = (changes[index] for index in sorted(changes) if start.index < index <= committed)
+    return tuple(
+        replace(each, name=known.name, client_urls=known.client_urls)
+        for each in logged_members(start.v2_store, counting) or named.values()
+        for known in (named.get(each.id, each),)
+    )
 
 
 def voters_in(wal: WalReading, start: RaftSnapshot, logs: list[ListedFile]) -> int:

@@ -25,7 +25,17 @@ def belongs_to(wanted: ClusterSpec, etcd: InstalledEtcd, recorded: RecordedState
             etcd.marker.value, recorded
         )
     known = {recorded.cluster_id, *(former.cluster_id for former in recorded.former)}
-    return recorded.formed and etcd.cluster_id in known - {""}
+    return recorded.formed and (etcd.cluster_id in known - {""} or has_lost_its_data(wanted, etcd))
+
+
+def has_lost_its_data(wanted: ClusterSpec, etcd: InstalledEtcd) -> bool:
+    """Whether this is the service with which a member was adopted, although no WAL says so."""
+    adopted = dict(wanted.adopted.member_ids) if wanted.adopted else {}
+    return not etcd.cluster_id and any(
+        etcd.unit == f"{each.service.unit}.service" and etcd.data in ("", each.paths.data)
+        for each in wanted.members
+        if each.name in adopted
+    )
 
 
 def has_adopted_data(wanted: ClusterSpec, host: HostObservation) -> bool:

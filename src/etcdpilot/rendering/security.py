@@ -10,11 +10,11 @@ def tls_options(spec: ClusterSpec, member: MemberSpec) -> dict[str, str]:
     if not spec.encrypted:
         return {}
     files = spec.certificate_paths(member)
+    clients = {"trusted-ca-file": files.client_ca, "client-cert-auth": "true"}
     return {
         "cert-file": files.server_cert,
         "key-file": files.server_key,
-        "trusted-ca-file": files.client_ca,
-        "client-cert-auth": "true",
+        **(clients if spec.adopted is None or spec.adopted.client_certificates else {}),
         "peer-cert-file": files.peer_cert,
         "peer-key-file": files.peer_key,
         "peer-trusted-ca-file": files.peer_ca,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import posixpath
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
@@ -15,16 +15,19 @@ from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.ssh import SshHost
-from etcdpilot.hosts.survey import FoundEtcd
-from etcdpilot.libs.pem import mentions_key, private_key
+from etcdpilot.libs.pem import mentions_key, periods, private_key
 from etcdpilot.model.errors import ClusterFailed, HostFailed, SpecError
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.certificates import CertificateSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.logins import HostArgument
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.found import FoundMember
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import Marker
+from etcdpilot.observing.found_members import content_of, members_on, with_authority
 from etcdpilot.observing.lost_state import marker
 from etcdpilot.observing.recorded_state import operator
 from etcdpilot.rendering.certificate_files import client_authority
-from etcdpilot.rendering.running import running_options
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import (
     AUTHORITIES,
@@ -37,8 +40,6 @@ from etcdpilot.state.records import (
 )
 from etcdpilot.workflows.machines import document_of
 
-LARGEST = 1 << 20
-TRUST_OPTIONS = ("trusted-ca-file", "cert-file", "key-file")
 ABOUT_TO_EXPIRE = timedelta(days=1)
 
 
@@ -65,6 +66,7 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
         state.assume(LAST_RUNS, dict(sorted(runs.items())))
     state.assume(MACHINES, tuple(map(document_of, wanted.members)))
     ids = max((each.member_ids for each in markers), key=len, default=())
+    ids = ids or tuple(each for each in wanted.adopted.member_ids if each[0] in wanted.names)
     state.assume(
         IDENTITY, Identity(wanted.name, wanted.token, wanted.adopted.cluster_id, ids, True)
     )
@@ -86,22 +88,25 @@ async def markers_of(wanted: ClusterSpec, hosts: ClusterHosts) -> dict[str, Mark
 
 async def assume_certificates(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
     assert wanted.adopted is not None
-    if wanted.tls.issuer.borrows_operator:
+    if wanted.tls.issuer.borrows_operator or (wanted.encrypted and not wanted.adopted.ca_key):
         await copy_certificate(wanted, state, hosts)
     elif wanted.encrypted:
-        host, options = await any_running(wanted, hosts)
-        trust = await trust_of(host, options)
+        members = await encrypted_members(wanted, hosts)
+        trust = await best_trust(members)
         own = signing_pair(trust.ca, await ca_key_of(wanted, hosts))
         if own is None:
             raise SpecError(
                 f"{wanted.adopted.ca_key} is not the key of the authority of {wanted.name}.",
-                why=f"Its members trust the authority in {options['trusted-ca-file']}.",
+                why=f"Its members trust the authority in {members[0][1].authority}.",
                 remedy="Correct adopted.ca-key in the cluster file.",
             )
         place = AUTHORITIES.pair(client_authority(wanted))
         state.assume(place.key, own.key.encode())
         state.assume(place.certificate, own.certificate.encode())
-        assume_operator(state, *new_operator(wanted, state, datetime.now().astimezone()))
+        if periods(trust.ca)[0][1] > (now := datetime.now().astimezone()):
+            assume_operator(state, *new_operator(wanted, state, now))
+        else:
+            assume_member(state, trust)
 
 
 def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:
@@ -111,17 +116,10 @@ def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:
 
 async def copy_certificate(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> None:
     """If somebody else issues the certificates, etcdpilot connects with that of a member."""
-    try:
-        host, options = await any_running(wanted, hosts)
-    except ClusterFailed:
-        name = next(iter(await markers_of(wanted, hosts)), None)
-        if name is None:
-            raise
-        # Its unit is from etcdpilot, so it has the paths of the cluster file.
-        host, paths = await hosts.ssh(name), wanted.certificate_paths(wanted.member(name))
-        files = (paths.client_ca, paths.server_cert, paths.server_key)
-        options = dict(zip(TRUST_OPTIONS, files, strict=True))
-    trust = await trust_of(host, options)
+    assume_member(state, await best_trust(await encrypted_members(wanted, hosts)))
+
+
+def assume_member(state: StateFolder, trust: TlsCredentials) -> None:
     pair = KeptPair(trust.certificate.decode(), trust.key.decode())
     assume_operator(state, pair, trust.ca.decode())
 
@@ -144,30 +142,29 @@ def needs_new_copy(state: StateFolder) -> bool:
     )
 
 
-async def any_running(
+async def encrypted_members(
     wanted: ClusterSpec, hosts: ClusterHosts
-) -> tuple[SshHost, Mapping[str, str]]:
-    """The first host that can be reached and runs its member, and the options of that member."""
-    why = ""
-    for member in wanted.members:
+) -> list[tuple[SshHost, FoundMember]]:
+    """As they run or would start, on the hosts that can be reached."""
+    failures: list[str] = []
+
+    async def on(member: MemberSpec) -> list[tuple[SshHost, FoundMember]]:
         try:
             host = await hosts.ssh(member.name)
-            for etcd in await host.survey():
-                options = running_options(etcd.process)
-                if data_of(etcd, options) == member.paths.data:
-                    return host, options
+            found = await members_on(host, HostArgument("", "", member.host, 0))
+            own = (x for x in found if x.data == member.paths.data and "cert-file" in x.options)
+            return [(host, await with_authority(host, each)) for each in own]
         except HostFailed as failed:
-            why = why or failed.what
+            failures.append(failed.what)
+            return []
+
+    if members := [x for each in await asyncio.gather(*map(on, wanted.members)) for x in each]:
+        return members
     raise ClusterFailed(
-        f"No member of {wanted.name} runs, so its certificates cannot be found.",
-        why=why,
+        f"No member of {wanted.name} was found on its hosts, so its certificates cannot be found.",
+        why="".join(failures[:1]),
         remedy="Start one member as it was started before, and run this again.",
     )
-
-
-def data_of(etcd: FoundEtcd, options: Mapping[str, str]) -> str:
-    """Static pods have their data directory at the same path as the host."""
-    return options.get("data-dir", etcd.data) if etcd.in_container else etcd.data
 
 
 async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
@@ -187,40 +184,60 @@ async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
     )
 
 
-async def trust_of(host: SshHost, options: Mapping[str, str]) -> TlsCredentials:
+async def trust_of(host: SshHost, member: FoundMember) -> TlsCredentials:
     """The authorities of the cluster, and the certificate of a member, which etcd uses as a client
     itself."""
-    ca, certificate, key = [
-        clean_pem(
-            await content_of(host, options[name]),
-            f"{options[name]} on {host.name}",
-            is_key=name == "key-file",
-        )
-        for name in TRUST_OPTIONS
-    ]
-    return TlsCredentials(ca, certificate, key)
+
+    async def read(path: str, *, is_key: bool = False) -> bytes:
+        return clean_pem(await content_of(host, path), f"{path} on {host.name}", is_key=is_key)
+
+    return TlsCredentials(
+        await read(member.authority),
+        await read(member.options["cert-file"]),
+        await read(member.options["key-file"], is_key=True),
+    )
 
 
-async def content_of(host: SshHost, path: str) -> bytes:
-    """Of a certificate or a key. HostFailed if it is missing, or much too large for one."""
-    content = bytearray()
-
-    def keep(piece: bytes) -> None:
-        content.extend(piece)
-        if len(content) > LARGEST:
-            raise HostFailed(host.name, f"{path} on {host.name} is too large for a certificate.")
-
-    try:
-        await host.fetch(path, keep)
-    except FileNotFoundError:
-        raise HostFailed(
-            host.name, f"{path} is missing on {host.name}, but etcd uses it."
-        ) from None
-    return bytes(content)
+async def best_trust(members: Sequence[tuple[SshHost, FoundMember]]) -> TlsCredentials:
+    """The certificate that lasts longest: those of some hosts may be damaged, or have expired."""
+    found = await asyncio.gather(*(trust_of(*each) for each in members), return_exceptions=True)
+    if sound := [each for each in found if isinstance(each, TlsCredentials)]:
+        return max(sound, key=lambda each: periods(each.certificate)[0][1])
+    raise next(each for each in found if isinstance(each, BaseException))
 
 
-async def find_ca_key(hosts: Sequence[SshHost], trusted: str, authority: bytes) -> str:
-    """The path of the key that belongs to this authority, if it lies next to it on a host."""
+async def first_access(
+    members: Sequence[tuple[SshHost, FoundMember]], ca_key: str, now: datetime
+) -> tuple[TlsCredentials | None, str]:
+    """For `adopt`: how it connects, and the path of the CA key. With that key it is root, as
+    etcdpilot will be later. `ca_key`: a file on this machine, or empty."""
+    from etcdpilot.pki.authority import issue, load_authority
+
+    encrypted = [(host, member) for host, member in members if "cert-file" in member.options]
+    if not encrypted:
+        return None, ""
+    trust, trusted = await best_trust(encrypted), encrypted[0][1].authority
+    if ca_key:
+        own = signing_pair(trust.ca, read_signer_file(ca_key, is_key=True).encode())
+        if own is None:
+            raise SpecError(
+                f"{ca_key} is not the key of the cluster's CA.",
+                why=f"Its members trust the CA in {trusted}.",
+                remedy="Name the right file with --ca-key, or leave this option out.",
+            )
+    else:
+        ca_key, own = await find_ca_key([host for host, _ in encrypted], trusted, trust.ca)
+    if own is None or periods(trust.ca)[0][1] <= now:
+        return trust, ca_key
+    authority = load_authority(own.certificate.encode(), own.key.encode())
+    root = issue(authority, CertificateSpec.of_client(ROOT, lifetime=timedelta(hours=1)), now)
+    return TlsCredentials(trust.ca, root.certificate_pem, root.key_pem), ca_key
+
+
+async def find_ca_key(
+    hosts: Sequence[SshHost], trusted: str, authority: bytes
+) -> tuple[str, KeptPair | None]:
+    """The path of this authority's key, and the pair, if the key lies next to it on a host."""
     folder, name = posixpath.split(trusted)
     stem = name.rpartition(".")[0] or name
     for ending in (f"{stem}-key.pem", f"{stem}.key", "ca-key.pem", "ca.key"):
@@ -230,9 +247,9 @@ async def find_ca_key(hosts: Sequence[SshHost], trusted: str, authority: bytes) 
                 key = await content_of(host, path)
             except HostFailed:
                 continue
-            if signing_pair(authority, key) is not None:
-                return path
-    return ""
+            if pair := signing_pair(authority, key):
+                return path, pair
+    return "", None
 
 
 def signing_pair(authorities: bytes, key: bytes) -> KeptPair | None:

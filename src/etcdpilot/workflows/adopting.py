@@ -1,4 +1,5 @@
-"""Adopts a running cluster: describes it as a cluster file, and later takes it over from that file.
+"""Adopts a cluster, whether it works or not: describes it as a cluster file, and later takes it
+over from that file.
 
 Nothing is changed on its hosts.
 """
@@ -6,34 +7,61 @@ Nothing is changed on its hosts.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import field, replace
+from datetime import UTC, datetime
 
-from etcdpilot.clusterfile.adopted import AdoptedCluster, RunningMember, adopted_file
+from etcdpilot.clusterfile.adopted import adopted_file, require_manageable
 from etcdpilot.clusterfile.load import load
-from etcdpilot.clusterfile.write import HostArgument, read_hosts
+from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.ssh import SshHost
-from etcdpilot.hosts.survey import FoundEtcd
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
-from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.cluster import USUAL_NAME, HostKeys, Ssh
 from etcdpilot.model.spec.consumers import DEFAULTS, Program
+from etcdpilot.model.spec.logins import HostArgument
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.state.found import AdoptedCluster, FoundMember
 from etcdpilot.model.state.locks import printable
+from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
+from etcdpilot.model.state.used_certificates import UsedCertificate
+from etcdpilot.observing.found_members import (
+    certificates_of,
+    content_or_nothing,
+    members_on,
+    release_of,
+    start_evidence,
+    with_authority,
+)
 from etcdpilot.observing.members import DECIDING_SECONDS, ask
+from etcdpilot.planning.commands.adoption import (
+    FoundIdentity,
+    MemberReading,
+    MissingHost,
+    identify,
+    spelled,
+)
+from etcdpilot.planning.commands.after_adoption import (
+    MemberCondition,
+    conditions_of,
+    expired_files,
+    next_steps,
+)
 from etcdpilot.rendering.marker import read_marker
-from etcdpilot.rendering.running import running_options
-from etcdpilot.workflows.adopted_state import content_of, data_of, find_ca_key, trust_of
+from etcdpilot.workflows.adopted_state import first_access
+
+Hosts = Mapping[HostArgument, SshHost]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,21 +70,34 @@ class AdoptionOptions:
     will move to other hosts, so they may also be static pods."""
 
     hosts: tuple[str, ...]
-    name: str = ""  # empty: the one that etcdpilot gave it, or else etcd
+    name: str = ""  # empty: the one that etcdpilot gave it, or else prod
     identity: str = ""
     accept_new: bool = False
     ca_key: str = ""
     to_leave: bool = False
+    user: str = ""  # of etcd
+    password: str = field(default="", repr=False)
+    etcd_dir: str = ""
 
 
-async def describe(asked: AdoptionOptions) -> str:
-    """The text of a cluster file for the etcd that runs on these hosts.
+@dataclass(frozen=True, slots=True)
+class Adoption:
+    """The `text` of the cluster file, and the state in which the cluster was found."""
 
-    Refused if it is not one cluster, if members are missing, or if etcdpilot cannot manage them.
-    SpecError if a name or a path cannot be used in a cluster file.
-    """
+    text: str
+    cluster: AdoptedCluster
+    members: tuple[MemberCondition, ...] = ()
+    expired: tuple[UsedCertificate, ...] = ()
+    doubt: str = ""
+    next_steps: Remedy = field(default_factory=Remedy)
+
+
+async def describe(asked: AdoptionOptions) -> Adoption:
+    """Refused if these hosts do not have one cluster, or if etcdpilot cannot manage its members.
+    SpecError if a name or a path cannot be used in a cluster file."""
     try:
-        return await describe_members(asked)
+        async with logged_in(logins_of(asked.hosts), asked) as hosts:
+            return await describe_members(hosts, asked)
     except ValueError as error:  # any user can start a process called etcd, with any options
         raise Refused(
             "An etcd on these hosts runs with options that cannot be read.",
@@ -65,182 +106,255 @@ async def describe(asked: AdoptionOptions) -> str:
         ) from error
 
 
-async def describe_members(asked: AdoptionOptions) -> str:
-    logins = read_hosts(asked.hosts)
-    async with logged_in(logins, asked) as hosts:
-        members = await gather_all(
-            *(
-                running_member(login, host, to_leave=asked.to_leave)
-                for login, host in zip(logins, hosts, strict=True)
-            )
-        )
-        options = members[0].options
-        trust = await trust_of(hosts[0], options) if "trusted-ca-file" in options else None
-        listed_members, cluster_id, version = await ask_members(members, hosts, trust)
-        require_all(members, listed_members)
-        ca_key = asked.ca_key
-        if trust is not None and not ca_key:
-            ca_key = await find_ca_key(hosts, options["trusted-ca-file"], trust.ca)
-        name = asked.name or await former_name(hosts[0])
-        api_servers = [
-            member
-            for host, member in zip(hosts, members, strict=True)
-            if member.is_static_pod and await has_api_server(host)
-        ]
-    found = AdoptedCluster(
-        name=name,
-        cluster_id=cluster_id,
-        version=version,
-        members=tuple(members),
+async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
+    now = datetime.now(UTC)
+    members, missing = await read_hosts_of(hosts, asked)
+    trust, ca_key = await first_access([(hosts[x.login], x) for x in members], asked.ca_key, now)
+    observed = await ask_members(members, hosts, trust, asked)
+    readings = await gather_all(*(reading_of(hosts[x.login], x, observed) for x in members))
+    require_login(readings, asked)
+    answers = any(each.status for each in readings) and isinstance(observed.members, Known)
+    found = identify(readings, missing, observed.members.value if answers else ())  # type: ignore[union-attr]
+    await require_all_that_work(found, hosts, trust, asked)
+    expired = expired_files(readings, now)
+    cluster = AdoptedCluster(
+        name=asked.name or await former_name(hosts[members[0].login]),
+        cluster_id=found.cluster_id,
+        version=oldest_release(readings),
+        members=tuple(each.member for each in found.members),
         ca_key=ca_key,
         ca_key_here=bool(asked.ca_key),
         identity=asked.identity,
         accept_new=asked.accept_new,
-        api_servers=tuple(api_servers),
+        api_servers=tuple(
+            [x for x in members if x.is_static_pod and await has_api_server(hosts[x.login])]
+        ),
+        member_ids=tuple((x.member.name, as_hex(x.entry.id)) for x in found.voters if x.entry.id),
+        ca_key_lost=bool(expired) and not ca_key,
+        user=asked.user or (ROOT if needs_password(readings, ca_key) else ""),
+        etcd_dir=asked.etcd_dir,
     )
-    text = adopted_file(found)
+    text = adopted_file(cluster)
     load(text)
-    return text
+    conditions = conditions_of(found)
+    steps = next_steps(cluster, conditions, expired)
+    return Adoption(text, cluster, conditions, expired, found.doubt, steps)
+
+
+def logins_of(hosts: Sequence[str]) -> list[HostArgument]:
+    """Only those that the user has given one have a name."""
+    typed = zip(hosts, read_hosts(hosts), strict=True)
+    return [login if "=" in word else replace(login, name="") for word, login in typed]
 
 
 @asynccontextmanager
-async def logged_in(
-    logins: Sequence[HostArgument], asked: AdoptionOptions
-) -> AsyncIterator[list[SshHost]]:
+async def logged_in(logins: Sequence[HostArgument], asked: AdoptionOptions) -> AsyncIterator[Hosts]:
     keys = HostKeys.ACCEPT_NEW if asked.accept_new else HostKeys.STRICT
-    hosts = [
-        SshHost(
+    hosts = {
+        each: SshHost(
             each.host,
-            SshLogin.of(each.host, Ssh(each.user, each.port or 22, asked.identity, keys, "")),
+            replace(
+                SshLogin.of(each.host, Ssh(each.user, each.port or 22, asked.identity, keys, "")),
+                has_file=False,
+            ),
         )
         for each in logins
-    ]
+    }
     try:
         yield hosts
     finally:
-        await asyncio.gather(*(host.close() for host in hosts))
+        await asyncio.gather(*(host.close() for host in hosts.values()))
 
 
-async def running_member(login: HostArgument, host: SshHost, *, to_leave: bool) -> RunningMember:
-    """The only etcd that runs on a host."""
-    found = await host.survey()
-    if not found:
-        raise Refused(
-            f"No etcd runs on {login.host}.",
-            why="`adopt` reads the options of running members.",
-            remedy="Start it, and run this again.",
-        )
+async def read_hosts_of(
+    hosts: Hosts, asked: AdoptionOptions
+) -> tuple[list[FoundMember], list[MissingHost]]:
+    """A host that is off counts as missing. One that refuses the login does not: its member may be
+    the best that is left."""
+
+    failures: list[HostFailed] = []
+
+    async def read(login: HostArgument) -> FoundMember | MissingHost:
+        try:
+            await hosts[login].shell.open()
+        except HostFailed as failed:
+            if not isinstance(failed.__cause__, OSError) or failed.__cause__.filename:
+                raise
+            failures.append(failed)
+            return MissingHost(login, f"its host cannot be reached ({failed.why.rstrip('.')})")
+        member = await member_on(hosts[login], login, to_leave=asked.to_leave)
+        return member or MissingHost(login, "no etcd was found on its host")
+
+    answers = await gather_all(*map(read, hosts))
+    members = [each for each in answers if isinstance(each, FoundMember)]
+    if not members:
+        raise failures[0] if failures else no_etcd(hosts)
+    return members, [each for each in answers if isinstance(each, MissingHost)]
+
+
+def no_etcd(hosts: Hosts) -> Refused:
+    return Refused(
+        f"No etcd was found on {listed(tuple(each.host for each in hosts))}.",
+        why="`adopt` reads the options of running members, and those in systemd units and manifests.",
+        remedy="If etcd was started by hand, start it in the same way, and run this again.",
+    )
+
+
+async def member_on(host: SshHost, login: HostArgument, *, to_leave: bool) -> FoundMember | None:
+    """The only etcd of a host. A unit without data does not count beside another one: a package
+    may have left it."""
+    found = await members_on(host, login)
+    if len(found) > 1 and not found[0].runs:
+        starts = await gather_all(*(start_evidence(host, each) for each in found))
+        found = tuple(x for x, start in zip(found, starts, strict=True) if start.files[1:]) or found
     if len(found) > 1:
         places = listed(tuple(each.data for each in found))
         raise Refused(
-            f"{len(found)} etcds run on {login.host}, with data in {places}.",
+            f"{len(found)} etcds {'run' if found[0].runs else 'are installed'} on {login.host}, with data in {places}.",
             why="`adopt` can only describe hosts with one etcd.",
             remedy=Remedy(
-                "Stop the one that is not needed, or write the cluster file by hand:",
+                f"{'Stop' if found[0].runs else 'Remove the unit of'} the one that is not needed, or write the "
+                "cluster file by hand:",
                 Command("init HOST…"),
             ),
         )
-    return member_of(login, found[0], to_leave=to_leave)
+    if not found:
+        return None
+    require_adoptable(found[0], to_leave=to_leave)
+    member = await with_authority(host, found[0])
+    require_manageable(member)
+    return member
 
 
-def member_of(login: HostArgument, found: FoundEtcd, *, to_leave: bool) -> RunningMember:
-    is_static_pod = found.unit.startswith("/")
-    if found.in_container and not (to_leave and is_static_pod):
-        what = "as a static pod of Kubernetes" if is_static_pod else "in a container"
+def require_adoptable(member: FoundMember, *, to_leave: bool) -> None:
+    if member.foreign_start or (member.is_static_pod and not to_leave):
+        how = member.foreign_start or "as a static pod of Kubernetes"
         raise Refused(
-            f"The etcd on {login.host} runs {what}.",
+            f"The etcd on {member.login.host} runs {how}.",
             why="etcdpilot can only manage members that run as systemd services.",
-            remedy=Remedy(
+            remedy=Remedy("Use it through its endpoints:", Command("status --endpoints URL"))
+            if member.foreign_start
+            else Remedy(
                 "Move the cluster to other hosts, while it is in use:",
-                Command("migrate --from {} … --to HOST …", login.host),
-            )
-            if is_static_pod
-            else Remedy("Use it through its endpoints:", Command("status --endpoints URL")),
+                Command("migrate --from {} … --to HOST …", member.login.host),
+            ),
         )
-    options = running_options(found.process)
-    return RunningMember(login, found.unit, found.user, data_of(found, options), options)
+
+
+async def ask_members(
+    members: Sequence[FoundMember],
+    hosts: Hosts,
+    trust: TlsCredentials | None,
+    asked: AdoptionOptions,
+) -> EtcdObservation:
+    """Each through its own host; one whose host was not read, through the first. The statuses are
+    by host."""
+    endpoints = {}
+    for member in members:
+        url = MemberUrl.parse(member.urls("advertise-client-urls")[0])
+        listening = MemberUrl.parse(member.urls("listen-client-urls")[0]) if member.is_read else url
+        near = "127.0.0.1" if listening.host in ("0.0.0.0", "::") else listening.host
+        host = hosts[member.login] if member.is_read else next(iter(hosts.values()))
+        port = await host.tunnel(near, listening.port)
+        endpoints[spelled(member.login)] = Endpoint(
+            "127.0.0.1", port, listening.scheme == "https", url.host, str(url)
+        )
+    connection = ClusterConnection(
+        endpoints, trust, user=asked.user or None, password=asked.password
+    )
+    try:
+        return await ask(connection, DECIDING_SECONDS)
+    finally:
+        await connection.close()
+
+
+async def reading_of(
+    host: SshHost, member: FoundMember, observed: EtcdObservation
+) -> MemberReading:
+    """The data of a member that answers is not read."""
+    status = observed.status(spelled(member.login))
+    reading = MemberReading(member, certificates=await certificates_of(host, member))
+    if isinstance(status, Known):
+        reading = replace(reading, release=status.value.version, status=status.value)
+        if isinstance(observed.members, Known):
+            return reading
+    start = await start_evidence(host, member)
+    release = reading.release or await release_of(host, member, start)
+    return replace(
+        reading, release=release, refuses_login=isinstance(status, LoginRefused), start=start
+    )
+
+
+def require_login(readings: Sequence[MemberReading], asked: AdoptionOptions) -> None:
+    if asked.user and any(each.refuses_login for each in readings):
+        raise ClusterFailed(
+            f"etcd refuses the login of {quoted(asked.user)}.",
+            why="The name or the password is wrong.",
+            remedy="Correct it. If the password is lost, run this without --user: then the data is read.",
+        )
+
+
+async def require_all_that_work(
+    found: FoundIdentity, hosts: Hosts, trust: TlsCredentials | None, asked: AdoptionOptions
+) -> None:
+    """A member that answers is not missing. The user has only left its host out."""
+    unnamed = [each for each in found.members if each.reading is None and not each.why]
+    if not unnamed:
+        return
+    read = {x.member.login: hosts[x.member.login] for x in found.members if x.reading}
+    observed = await ask_members([each.member for each in unnamed], read, trust, asked)
+    answering = [
+        each.member
+        for each in unnamed
+        if isinstance(status := observed.status(spelled(each.member.login)), LoginRefused)
+        or (isinstance(status, Known) and status.value.member_id == each.entry.id)
+    ]
+    if answering:
+        names = listed(tuple(f"{quoted(x.name)} ({x.peer_urls[0]})" for x in answering))
+        logins = [*asked.hosts, *(spelled(each.login) for each in answering)]
+        raise Refused(
+            f"The cluster has more members: {names}.",
+            why="The cluster file must say how each member runs, so their hosts are needed too.",
+            remedy=Remedy(
+                "Run this again with all hosts:",
+                Command("migrate --from HOST … --to HOST …")
+                if asked.to_leave
+                else Command("adopt {} > cluster.yaml", logins, again=True),
+            ),
+        )
+
+
+def oldest_release(readings: Sequence[MemberReading]) -> str:
+    if releases := [each.release for each in readings if each.release]:
+        return min(releases, key=Version.parse)
+    first = readings[0].member
+    raise Refused(
+        f"The release of etcd on {first.login.host} is not known.",
+        why=f"No member answers, and neither its log nor {first.program or first.unit} shows it.",
+        remedy="Install the binary of the release that ran there, and run this again.",
+    )
+
+
+def needs_password(readings: Sequence[MemberReading], ca_key: str) -> bool:
+    """With the CA key, etcdpilot is root by the CN of its certificate, if the members read that."""
+    if any(each.refuses_login for each in readings):
+        return True
+    is_root = bool(ca_key) and all(x.member.takes_users_from_certificates for x in readings)
+    return any(x.data.has_auth for x in readings) and not (
+        is_root or any(x.status for x in readings)
+    )
 
 
 async def former_name(host: SshHost) -> str:
     """The name of a cluster that etcdpilot built, and whose cluster file was lost."""
     try:
-        return read_marker((await content_of(host, "/etc/etcd/etcdpilot.json")).decode()).cluster
-    except (HostFailed, ValueError):
+        marker = await content_or_nothing(host, "/etc/etcd/etcdpilot.json")
+        return read_marker(marker.decode()).cluster
+    except ValueError:
         return USUAL_NAME
 
 
 async def has_api_server(host: SshHost) -> bool:
     """Whether the kubelet runs one there, beside the member."""
-    try:
-        manifest = await content_of(host, DEFAULTS[Program.KUBE_APISERVER].file)
-    except HostFailed:
-        return False
+    manifest = await content_or_nothing(host, DEFAULTS[Program.KUBE_APISERVER].file)
     return b"--etcd-servers=" in manifest
-
-
-async def ask_members(
-    members: Sequence[RunningMember], hosts: Sequence[SshHost], trust: TlsCredentials | None
-) -> tuple[tuple[MemberEntry, ...], str, str]:
-    """The member list, the cluster ID and the oldest release."""
-    endpoints = {}
-    for member, host in zip(members, hosts, strict=True):
-        url = MemberUrl.parse(member.urls("advertise-client-urls")[0])
-        listening = MemberUrl.parse(member.urls("listen-client-urls")[0])
-        near = "127.0.0.1" if listening.host in ("0.0.0.0", "::") else listening.host
-        port = await host.tunnel(near, listening.port)
-        endpoints[member.name] = Endpoint(
-            "127.0.0.1", port, listening.scheme == "https", url.host, str(url)
-        )
-    connection = ClusterConnection(endpoints, trust)
-    try:
-        observed = await ask(connection, DECIDING_SECONDS)
-    finally:
-        await connection.close()
-    statuses = {
-        name: status.value for name, status in observed.statuses if isinstance(status, Known)
-    }
-    silent = [(name, status) for name, status in observed.statuses if name not in statuses]
-    if silent or not isinstance(observed.members, Known):
-        name, status = silent[0] if silent else ("The cluster", observed.members)
-        raise ClusterFailed(
-            f"{quoted(name)} does not answer.",
-            why=getattr(status, "why", ""),
-            remedy=Remedy(
-                "Repair the cluster first. To find out what is wrong:",
-                Command("doctor --endpoints URL"),
-            ),
-        )
-    clusters = {as_hex(status.header.cluster_id) for status in statuses.values()}
-    if len(clusters) > 1:
-        raise Refused(
-            f"These hosts belong to {len(clusters)} clusters, with the IDs {listed(tuple(sorted(clusters)))}.",
-            remedy="Run this once for each cluster, with its hosts only.",
-        )
-    releases = sorted((status.version for status in statuses.values()), key=Version.parse)
-    return observed.members.value, clusters.pop(), releases[0]
-
-
-def require_all(members: Sequence[RunningMember], listed_members: Sequence[MemberEntry]) -> None:
-    """`apply` removes members that are not in the cluster file, so none may be missing."""
-    known = {url for member in members for url in member.urls("initial-advertise-peer-urls")}
-    names = {member.name for member in members}
-    missing = [
-        entry
-        for entry in listed_members
-        if entry.name not in names and not known & set(entry.peer_urls)
-    ]
-    if missing:
-        urls = listed(
-            tuple(
-                f"{quoted(each.name) if each.name else as_hex(each.id)} ({each.peer_urls[0]})"
-                for each in missing
-            )
-        )
-        raise Refused(
-            f"The cluster has more members: {urls}.",
-            why="The cluster file must contain all members, because `apply` removes the others.",
-            remedy=Remedy(
-                "Run this again with all hosts. If a member is gone for good, remove it first:",
-                Command("member remove NAME --endpoints URL"),
-            ),
-        )

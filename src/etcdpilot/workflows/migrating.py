@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.clusterfile.edit import add_member, remove_member
-from etcdpilot.clusterfile.write import HostArgument, read_hosts
+from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.execute import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.machines import former_machines

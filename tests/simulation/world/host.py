@@ -11,12 +11,17 @@ from etcdpilot.hosts.connection_errors import unreachable
 from etcdpilot.hosts.examining import EXAMINE
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
+from etcdpilot.hosts.remote_machine import SEND
 from etcdpilot.hosts.shell import lock_lost_on
 from etcdpilot.hosts.survey import FoundEtcd
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state import observation
+from etcdpilot.observing.found_members import ASK_RELEASE
 from tests.simulation.world import raft
 from tests.simulation.world.machine import UNITS, Data, File, Service, StartFailed, Unit
 
@@ -71,6 +76,10 @@ class MemoryHost:
         await self.open()
         if script == EXAMINE:  # its files are not simulated, and its log is in the answer to `look`
             return b""
+        if script == SEND:
+            return sent_files(self.machine, *arguments)
+        if script == ASK_RELEASE:
+            return f"etcd Version: {self.machine.binaries(arguments[0])[1]}".encode()
         answers = {SIZE: b"0", v2_store.CHECK_AS_ROOT: b"none"}
         if script not in answers:
             raise NotSimulated(f"the script for {doing}")
@@ -332,6 +341,29 @@ class MemoryHost:
     def holder(self, lock):
         owner, renewed, step = self.machine.locks[lock.cluster]
         return f"{int(self.world.seconds - renewed)}\n{owner}\n{step}"
+
+
+def sent_files(machine, mark, with_units, *paths):
+    units = [path for path in machine.files if with_units and path.startswith(UNITS)]
+    sent = (path for path in (*paths, *units) if path in machine.files)
+    return b"".join(f"{mark}{path}\0".encode() + machine.read(path) for path in sent)
+
+
+def start_evidence_of(machine, asked):
+    """What `adopt` reads in the data of a member that does not answer."""
+    report = DataReport()
+    if data := machine.data.get(asked.data):
+        members = data.store.members.values()
+        report = DataReport(
+            has_wal=True,
+            member_id=f"{data.member_id:x}",
+            cluster_id=f"{data.cluster_id:x}",
+            applied=data.store.index,
+            stored=tuple(
+                MemberEntry(x.id, x.name, x.peer_urls, x.client_urls, x.is_learner) for x in members
+            ),
+        )
+    return StartEvidence(asked, Unknown("logs are not simulated"), Known(report))
 
 
 def timer_link(timer):

@@ -7,6 +7,7 @@ from enum import Enum, auto
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.state.installed import LogSource
 
@@ -134,6 +135,8 @@ class DataReport:
     # The files to rename so that etcd builds its database from the WAL, which has every write.
     in_the_way: tuple[str, ...] = ()
     unchecked: str = ""  # what was too large to read
+    stored: tuple[MemberEntry, ...] = ()  # the member list, also if the database is damaged
+    has_auth: bool = False  # authentication is enabled
 
 
 @dataclass(frozen=True, slots=True)

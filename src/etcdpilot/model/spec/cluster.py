@@ -257,6 +257,9 @@ class Adopted:
     cluster_id: str  # hex
     ca_key: str = ""
     ca_key_here: bool = False
+    member_ids: tuple[tuple[str, str], ...] = ()  # of the voters that `adopt` found: name, hex ID
+    user: str = ""  # of etcd, as whom etcdpilot logs in with a password
+    client_certificates: bool = True  # False: with TLS, clients need none
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,3 +22,13 @@ class Ssh:
     identity: str
     host_keys: HostKeys
     jump: str
+
+
+@dataclass(frozen=True, slots=True)
+class HostArgument:
+    """The parts of `[NAME=][USER@]HOST[:PORT]`. Missing ones are empty, or 0."""
+
+    name: str
+    user: str
+    host: str
+    port: int

@@ -53,6 +53,8 @@ def not_taken_over(name: str, why: str) -> Refusal:
 def comparable(wanted: ClusterSpec, options: Mapping[str, str]) -> dict[str, str]:
     """The options whose difference is a reason to restart such a member."""
     ignored = OF_ETCDPILOT if wanted.tls.issuer.issues_here else OF_ETCDPILOT - CERTIFICATES
+    if wanted.adopted is not None and not wanted.adopted.client_certificates:
+        ignored |= {"trusted-ca-file", "peer-trusted-ca-file"}
     if wanted.auth is not None and wanted.auth.enabled:
         # Without it, etcd takes no user from a certificate, and would lock etcdpilot out.
         ignored -= {"client-cert-auth"}

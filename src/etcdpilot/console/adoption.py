@@ -1,0 +1,52 @@
+"""What `adopt` says beside the cluster file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.console.text import columns
+from etcdpilot.libs import pem
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.sentences import clean, listed
+from etcdpilot.workflows.adopting import Adoption
+
+
+def adoption_text(adoption: Adoption) -> Remedy:
+    """Empty for a cluster that works, and needs no password."""
+    if not adoption.next_steps:
+        return Remedy(login(adoption))
+    rows = [(each.name, each.host, clean(each.sentence)) for each in adoption.members]
+    return Remedy(
+        columns(("member", "host", "state"), rows) + "\n",
+        *(f"! {clean(each)}" for each in warnings(adoption)),
+        "Nothing was changed. The commands below need the output as cluster.yaml.\n",
+        login(adoption),
+        adoption.next_steps,
+    )
+
+
+def warnings(adoption: Adoption) -> Iterator[str]:
+    ended: dict[str, dict[str, None]] = {}
+    for file in adoption.expired:
+        if isinstance(file.content, Known):
+            kind = "CA certificate" if file.purpose is None else "certificate"
+            end = pem.periods(file.content.value)[0][1]
+            ended.setdefault(f"The {kind} {file.path} expired on {end:%Y-%m-%d}", {})[
+                file.used_by
+            ] = None
+    yield from (f"{what}: {listed(tuple(names))}." for what, names in ended.items())
+    if unread := tuple(each.name for each in adoption.cluster.members if not each.is_read):
+        yield f"The paths and options of {listed(unread)} are taken from {adoption.cluster.members[0].name}."
+    if adoption.doubt:
+        yield adoption.doubt
+
+
+def login(adoption: Adoption) -> Advice:
+    if not adoption.cluster.user:
+        return ""
+    return Remedy(
+        f"Authentication is enabled. The first change needs the password of {adoption.cluster.user}, and keeps it in "
+        "the state directory:",
+        Command.shell("export ETCDPILOT_PASSWORD=…"),
+    )

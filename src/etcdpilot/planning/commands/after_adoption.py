@@ -1,0 +1,165 @@
+"""What `adopt` says about a cluster that does not work, and the commands that repair it. The first
+of them loses nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from enum import Enum, auto
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.starts import Crash, StartFault
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.used_certificates import UsedCertificate
+from etcdpilot.planning.commands.adoption import (
+    AdoptedMember,
+    FoundIdentity,
+    MemberReading,
+    spelled,
+)
+
+
+class Condition(Enum):
+    WORKS = auto()
+    WAITS = auto()  # it runs, without a leader
+    STOPPED = auto()
+    CRASHES = auto()  # for another reason than its data
+    DAMAGED = auto()
+    EMPTY = auto()
+    MISSING = auto()  # its host
+
+
+@dataclass(frozen=True, slots=True)
+class MemberCondition:
+    name: str
+    host: str
+    condition: Condition
+    sentence: str
+    is_voter: bool = True
+
+
+def conditions_of(found: FoundIdentity) -> tuple[MemberCondition, ...]:
+    return tuple(
+        MemberCondition(x.member.name, x.member.login.host, *judged(x), not x.entry.is_learner)
+        for x in found.members
+    )
+
+
+def judged(adopted: AdoptedMember) -> tuple[Condition, str]:
+    reading = adopted.reading
+    if reading is None:
+        return Condition.MISSING, adopted.why or "its host was not named"
+    if reading.status or reading.start is None:
+        return Condition.WORKS, "works"
+    if reading.refuses_login:
+        return Condition.WORKS, "works, and needs a login"
+    data, crash = reading.data, crash_of(reading)
+    if data.damage:
+        return Condition.DAMAGED, data.damage[0].sentence
+    if isinstance(reading.start.data, Known) and not data.has_wal:
+        return Condition.EMPTY, f"has no data in {adopted.member.data}"
+    if data.member_id and data.member_id != as_hex(adopted.entry.id):
+        return Condition.EMPTY, f"has the data of a former member, {data.member_id}"
+    if crash is not None:
+        why = (crash.sentence or crash.line).removesuffix(".")
+        spoiled = Condition.DAMAGED if crash.fault.spoils_data else Condition.CRASHES
+        return spoiled, f"does not start: {why}"
+    if adopted.member.runs:
+        return Condition.WAITS, "runs, but does not serve clients"
+    return Condition.STOPPED, "is stopped"
+
+
+def crash_of(reading: MemberReading) -> Crash | None:
+    """A member that was killed starts again."""
+    log = reading.start.log if reading.start else None
+    crash = log.value.crash if isinstance(log, Known) else None
+    return crash if crash and crash.fault is not StartFault.KILLED else None
+
+
+def expired_files(readings: Sequence[MemberReading], now: datetime) -> tuple[UsedCertificate, ...]:
+    return tuple(x for each in readings for x in each.certificates if x.has_expired(now))
+
+
+def next_steps(
+    cluster: AdoptedCluster, members: Sequence[MemberCondition], expired: Sequence[UsedCertificate]
+) -> Remedy:
+    """Empty if all members work."""
+    voters = [each for each in members if each.is_voter]
+    able = (Condition.WORKS, Condition.WAITS, Condition.STOPPED, Condition.CRASHES)
+    can_work = Quorum(len(voters), sum(each.condition in able for each in voters)).holds
+    needs_new_ca = cluster.ca_key_lost or any(each.purpose is None for each in expired)
+    steps = (
+        *(with_quorum(members, expired, new_ca=needs_new_ca) if can_work else ()),
+        *(() if can_work else without_quorum(members, new_ca=needs_new_ca)),
+    )
+    return Remedy(*steps, with_ca_key(cluster) if cluster.ca_key_lost else "")
+
+
+def named(members: Sequence[MemberCondition], *conditions: Condition) -> tuple[str, ...]:
+    return tuple(each.name for each in members if each.condition in conditions)
+
+
+def with_quorum(
+    members: Sequence[MemberCondition], expired: Sequence[UsedCertificate], *, new_ca: bool
+) -> Iterator[Advice]:
+    """Enough members have their data."""
+    if expired:
+        yield rescue(new_ca=new_ca)
+    elif crashing := named(members, Condition.CRASHES):
+        yield Remedy(f"To see what keeps {listed(crashing)} from starting:", Command("doctor"))
+    elif (stopped := named(members, Condition.STOPPED)) and not named(members, Condition.DAMAGED):
+        yield Remedy(f"Start {listed(stopped)}:", Command("apply"))
+    elif waiting := named(members, Condition.WAITS):
+        yield Remedy(f"To see what keeps {listed(waiting)} from working:", Command("doctor"))
+    for name in named(members, Condition.DAMAGED, Condition.EMPTY):
+        yield Remedy(
+            f"Replace {name}. It copies the data from the others:",
+            Command("member replace {}", name),
+        )
+    for name in named(members, Condition.MISSING):
+        yield Remedy(
+            f"If the machine of {name} is gone for good, replace it:",
+            Command("member replace {} --host HOST", name),
+        )
+
+
+def without_quorum(members: Sequence[MemberCondition], *, new_ca: bool) -> Iterator[Advice]:
+    """A restore and a recovery write new certificates, if the CA can still sign them."""
+    missing = named(members, Condition.MISSING)
+    if missing:
+        yield f"If {listed(missing)} can come back, wait for that: it loses nothing."
+    if new_ca:
+        yield rescue(new_ca=True)
+    restore = Command("restore FILE").option("--lost", *missing)
+    if len(named(members, Condition.MISSING, Condition.EMPTY)) == len(members):
+        yield Remedy("No host that was read has data. Restore a backup:", restore)
+        return
+    lost = named(members, Condition.MISSING, Condition.DAMAGED)
+    yield Remedy(
+        "Too few members have sound data for a quorum. Continue with what is left:",
+        Command("recover quorum").option("--lost", *lost),
+        "Or, if you have a newer backup:",
+        restore,
+    )
+
+
+def rescue(*, new_ca: bool) -> Remedy:
+    if new_ca:
+        return Remedy(
+            "Create a new CA. Every client then needs a new certificate and the new ca.crt:",
+            Command("pki rescue --new-ca"),
+        )
+    return Remedy("Restart the members with new certificates:", Command("pki rescue"))
+
+
+def with_ca_key(cluster: AdoptedCluster) -> Remedy:
+    hosts = [spelled(each.login) for each in cluster.members if each.is_read]
+    return Remedy(
+        "The CA key was not found on the hosts. If you have it, clients can keep their certificates. Begin again:",
+        Command("adopt {} --ca-key FILE > cluster.yaml", hosts, again=True),
+    )
