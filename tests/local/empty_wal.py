@@ -5,7 +5,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from etcdpilot.hosts.wal import is_blank, numbers_and_texts, records
+from etcdpilot.libs.wal.frames import numbers_and_texts, records
+from etcdpilot.libs.wal.head import is_blank
 
 ENTRY, STATE = 2, 3
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.hosts.wal import records
+from etcdpilot.libs.wal.frames import records
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
 from tests.extent import LONG

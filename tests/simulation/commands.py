@@ -51,7 +51,7 @@ BEFORE_THE_FIRST_ACTION = ("adopt", "state new-key")
 LEFT_OUT = {
     "it changes no cluster and no state directory": (
         *("init", "explain", "schema", "completion", "version", "lint", "top", "monitor", "dns"),
-        *("backup show", "backup diff", "backup verify", "confd", "discovery"),
+        *("backup show", "backup diff", "backup verify", "recover data", "confd", "discovery"),
         *("pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"),
     ),
     "it reads and writes keys like any client": ("kv", "ctl", "check perf"),

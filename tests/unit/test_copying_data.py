@@ -17,7 +17,8 @@ from google_crc32c import extend
 from etcdpilot.hosts.copying import COPY, Unpacking
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.shell import Shell
-from etcdpilot.hosts.wal import ENTRY, SNAPSHOT, commit_all, encoded
+from etcdpilot.libs.wal.editing import commit_all
+from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT, encoded
 from etcdpilot.model.errors import HostFailed
 
 

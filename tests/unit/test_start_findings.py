@@ -10,13 +10,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from google_crc32c import extend
 
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.starts import CODE_OF
 from etcdpilot.hosts.examining import listeners
 from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.hosts.wal import CHECKSUM, ENTRY, METADATA, SNAPSHOT, encoded, extend, framed
+from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, encoded, framed
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartFault, StartQuestion

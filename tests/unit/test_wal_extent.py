@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.hosts.wal import ENTRY, SNAPSHOT, STATE, encoded
-from etcdpilot.hosts.wal_extent import has_all_entries_after, log_end
+from etcdpilot.hosts.wal_extent import log_end
+from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT, STATE, encoded
+from etcdpilot.libs.wal.summary import has_all_entries_after
 from etcdpilot.model.reports.survivors import Survivor, losses
 from etcdpilot.model.state.old_logs import LogEnd
 from tests.unit.test_copying_data import log_of

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 
 from etcdpilot.hosts.interface import HostFacts, HostQuery
-from etcdpilot.hosts.wal import owner
+from etcdpilot.libs.wal.head import owner
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown

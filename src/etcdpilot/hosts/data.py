@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
-from etcdpilot.hosts.wal import HEAD, is_blank, owner
+from etcdpilot.libs.wal.head import HEAD, is_blank, owner
 from etcdpilot.model.state.observation import DataObservation
 
 INDEXED = re.compile(r"[0-9a-f]{16}-([0-9a-f]{16})\.(?:wal|snap)")

@@ -17,13 +17,14 @@ from google_crc32c import value as crc32c
 
 from etcdpilot.hosts.data import INDEXED, indexes
 from etcdpilot.hosts.examining import BLOCK
-from etcdpilot.hosts.wal import HEAD, WalSummary, number, numbers_and_texts, owner, read_log
-from etcdpilot.hosts.wal_extent import is_torn, last_entry_after
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.table_values import AppliedProgress, StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.wal.frames import is_torn, last_entry_after, number, numbers_and_texts
+from etcdpilot.libs.wal.head import HEAD, owner
+from etcdpilot.libs.wal.summary import WalSummary, read_log
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
 from etcdpilot.model.units import size

@@ -20,10 +20,10 @@ from pathlib import Path
 
 from etcdpilot.files.writing import writing
 from etcdpilot.hosts.data import indexes
-from etcdpilot.hosts.wal import commit_all, forget_snapshots_after
-from etcdpilot.hosts.wal_extent import has_all_entries_after
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.tables import read_progress
+from etcdpilot.libs.wal.editing import commit_all, forget_snapshots_after
+from etcdpilot.libs.wal.summary import has_all_entries_after
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.observing.causes import words_of

@@ -1,13 +1,13 @@
-"""`recover`: the commands for a lost quorum and a full database."""
+"""`recover`: the commands for a lost quorum, damaged data and a full database."""
 
 from __future__ import annotations
 
 import click
 
-from etcdpilot.cli.recover import nospace, quorum
+from etcdpilot.cli.recover import data, nospace, quorum
 from etcdpilot.console.groups import Verbs
 
 
-@click.group(cls=Verbs, commands=[nospace.nospace, quorum.quorum])
+@click.group(cls=Verbs, commands=[data.data, nospace.nospace, quorum.quorum])
 def recover() -> None:
-    """Recover from a lost quorum or a full database."""
+    """Recover from a lost quorum, damaged data or a full database."""

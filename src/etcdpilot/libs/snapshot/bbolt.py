@@ -33,6 +33,7 @@ META = struct.Struct("<4I6Q")
 BUCKET = struct.Struct("<QQ")
 BRANCH, LEAF = 1, 2
 BUCKET_FLAG = 1
+NO_FREELIST = (1 << 64) - 1
 USUAL_AT_MOST = 1 << 17  # bytes that are read at once before it is known how many a page has
 DEEPEST = 32  # levels; a real tree of terabytes has fewer than ten
 LITTLE_ENDIAN = sys.byteorder == "little"
@@ -54,6 +55,7 @@ class Meta:
     root: int
     high_water: int  # one more than the highest page in use
     transaction: int
+    freelist: int = NO_FREELIST  # its page
 
     @property
     def size(self) -> int:
@@ -101,6 +103,13 @@ class Leaf:
             middle = start + key_size
             yield start, middle, middle + value_size
             at += 16
+
+    @property
+    def end(self) -> int | None:
+        """Where in `data` the last value ends. None unless the items are one run that follows the
+        elements, as bbolt writes them."""
+        follows = not self.count or self._words[1] == 16 * self.count
+        return self._end if follows else None
 
     @property
     def flags(self) -> array[int]:
@@ -182,7 +191,7 @@ class BoltFile:
         for leaf in self._fresh_walk(self.meta.root):
             for flag, (key, value) in zip(leaf.flags, leaf.items(), strict=True):
                 if flag & BUCKET_FLAG:
-                    found.append(_bucket(key, value))
+                    found.append(bucket_of(key, value))
         return tuple(found)
 
     def bucket(self, name: bytes) -> Bucket | None:
@@ -194,7 +203,7 @@ class BoltFile:
         if bucket.root:
             yield from self._fresh_walk(bucket.root, start)
         else:
-            yield _inline_leaf(bucket)
+            yield inline_leaf(bucket)
 
     def halves(self, bucket: Bucket, start: bytes) -> tuple[Iterator[Leaf], Iterator[Leaf]]:
         """The leaves from the one that `start` belongs to, and those before it. No page is read
@@ -203,7 +212,7 @@ class BoltFile:
         Corrupt as `leaves`, now or when they are read. The halves may be read in either order.
         """
         if not bucket.root:
-            return iter((_inline_leaf(bucket),)), iter(())
+            return iter((inline_leaf(bucket),)), iter(())
         return self._halves(bucket.root, start, self._unseen(), 0)
 
     def items(self, bucket: Bucket) -> Iterator[tuple[bytes, bytes]]:
@@ -284,21 +293,10 @@ class BoltFile:
 
     def _newest_meta(self) -> Meta:
         for size in PAGE_SIZES:
-            metas = [meta for number in (0, 1) if (meta := self._meta_at(number * size, size))]
-            if metas:
+            pages = (self._bytes(number * size, 16 + META.size) for number in (0, 1))
+            if metas := [meta for page in pages if (meta := meta_in(page, size))]:
                 return max(metas, key=lambda meta: meta.transaction)
         raise Corrupt("there is no valid meta page in it: this is not a database of etcd")
-
-    def _meta_at(self, offset: int, page_size: int) -> Meta | None:
-        data = self._bytes(offset, 16 + META.size)
-        if len(data) < 16 + META.size:
-            return None
-        magic, version, size, _, root, _, _, high_water, transaction, checksum = META.unpack_from(
-            data, 16
-        )
-        if (magic, version, size) != (MAGIC, VERSION, page_size) or checksum != _fnv1a(data[16:72]):
-            return None
-        return Meta(size, root, high_water, transaction)
 
     def _read(self, offset: int, length: int, at_most: int = 0) -> bytes:
         data = self._bytes(offset, max(length, min(at_most, self.file_size - offset)))
@@ -312,6 +310,28 @@ class BoltFile:
         return os.pread(self._descriptor, length, offset)
 
 
+def meta_in(page: bytes, page_size: int) -> Meta | None:
+    """None if this is not the beginning of a valid meta page."""
+    if len(page) < 16 + META.size:
+        return None
+    magic, version, size, _, root, _, freelist, high_water, transaction, checksum = (
+        META.unpack_from(page, 16)
+    )
+    if (magic, version, size) != (MAGIC, VERSION, page_size) or checksum != fnv1a(page[16:72]):
+        return None
+    return Meta(size, root, high_water, transaction, freelist)
+
+
+def branch_items(data: bytes, count: int, number: int) -> list[tuple[bytes, int]]:
+    """The first key and the page of each child. Corrupt if an element points outside."""
+    words = _words(data, 16, 4 * count, f"page {number}")
+    keys = (
+        _branch_key(data, 16 + 16 * at, words[4 * at], words[4 * at + 1], number)
+        for at in range(count)
+    )
+    return list(zip(keys, _children(data, count, b"", number), strict=True))
+
+
 def _size_of_file(descriptor: int) -> int:
     status = os.fstat(descriptor)
     if not stat.S_ISREG(status.st_mode):
@@ -319,14 +339,14 @@ def _size_of_file(descriptor: int) -> int:
     return status.st_size
 
 
-def _bucket(name: bytes, value: bytes) -> Bucket:
+def bucket_of(name: bytes, value: bytes) -> Bucket:
     if len(value) < BUCKET.size:
         raise Corrupt(f"the bucket {name!r} has no header")
     root, _ = BUCKET.unpack_from(value)
     return Bucket(name, root, value)
 
 
-def _inline_leaf(bucket: Bucket) -> Leaf:
+def inline_leaf(bucket: Bucket) -> Leaf:
     if len(bucket.inline) < BUCKET.size + PAGE.size:
         raise Corrupt(f"the inline page of the bucket {bucket.name!r} is cut off")
     _, flags, count, _ = PAGE.unpack_from(bucket.inline, BUCKET.size)
@@ -374,7 +394,7 @@ def _words(data: bytes, start: int, count: int, where: str) -> array[int]:
     return words
 
 
-def _fnv1a(data: bytes) -> int:
+def fnv1a(data: bytes) -> int:
     """FNV-1a of 64 bits, the checksum of a meta page."""
     value = 0xCBF29CE484222325
     for byte in data:

@@ -15,22 +15,15 @@ from pathlib import Path
 from etcdpilot.libs.snapshot.bbolt import (
     BRANCH,
     BUCKET,
-    LEAF,
-    MAGIC,
-    META,
     PAGE,
-    VERSION,
     BoltFile,
     Corrupt,
     Leaf,
     _children,
-    _fnv1a,
 )
 from etcdpilot.libs.snapshot.mvcc import KEYS, SCHEDULED
 from etcdpilot.libs.snapshot.records import REVISION
-
-ELEMENT = struct.Struct("<4I")
-META_PAGE, NO_FREELIST = 4, (1 << 64) - 1
+from etcdpilot.libs.snapshot.writing import LEAF_ELEMENT, leaf_page, meta_page
 
 
 def write_raised(snapshot: Path, copy: Path, revision: int) -> None:
@@ -66,20 +59,10 @@ def put(path: Path, bucket_name: bytes, key: bytes, value: bytes) -> None:
         file.seek(meta.size)
         file.write(leaf)
         for number in (0, 1):
-            fields = (MAGIC, VERSION, size, 0, meta.root, 0, NO_FREELIST)
-            body = META.pack(*fields, meta.high_water + len(leaf) // size, meta.transaction, 0)[:-8]
-            page = PAGE.pack(number, META_PAGE, 0, 0) + body + struct.pack("<Q", _fnv1a(body))
+            page = meta_page(
+                number, size, meta.root, meta.high_water + len(leaf) // size, meta.transaction
+            )
             os.pwrite(handle, page, number * size)
-
-
-def leaf_page(number: int, items: list[tuple[bytes, bytes]], size: int) -> bytes:
-    elements, position = [], ELEMENT.size * len(items)
-    for key, value in items:
-        elements.append(ELEMENT.pack(0, position, len(key), len(value)))
-        position += len(key) + len(value) - ELEMENT.size
-    body = b"".join((*elements, *(key + value for key, value in items)))
-    pages = -(-(PAGE.size + len(body)) // size)
-    return (PAGE.pack(number, LEAF, len(items), pages - 1) + body).ljust(pages * size, b"\0")
 
 
 def read_page(handle: int, size: int, number: int) -> tuple[bytes, int, int]:
@@ -94,7 +77,7 @@ def way_to(handle: int, size: int, root: int, key: bytes) -> tuple[int, int]:
     data, flags, count = read_page(handle, size, number)
     while flags == BRANCH:
         children = _children(data, count, key, number)
-        pointer = number * size + PAGE.size + ELEMENT.size * (count - len(children)) + 8
+        pointer = number * size + PAGE.size + LEAF_ELEMENT.size * (count - len(children)) + 8
         number = children[0]
         data, flags, count = read_page(handle, size, number)
     return number, pointer
@@ -106,7 +89,7 @@ def as_header_only(handle: int, size: int, number: int, bucket_name: bytes) -> i
     data, _, count = read_page(handle, size, number)
     for at, (start, middle, _) in enumerate(Leaf(data, PAGE.size, count, "a leaf").places()):
         if data[start:middle] == bucket_name:
-            value_size = number * size + PAGE.size + ELEMENT.size * at + 12
+            value_size = number * size + PAGE.size + LEAF_ELEMENT.size * at + 12
             os.pwrite(handle, struct.pack("<I", BUCKET.size), value_size)
             return number * size + middle
     raise Corrupt(f"the bucket {bucket_name!r} is not in page {number}")

@@ -1,0 +1,1 @@
+"""Applies the requests in a WAL as etcd does, without etcd."""

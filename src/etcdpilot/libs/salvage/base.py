@@ -1,0 +1,85 @@
+"""An older snapshot of the same cluster, which gives what the database has lost."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from pathlib import Path
+
+from etcdpilot.libs.replay.machine import KEY_REQUESTS, UnknownRequest, parts_of, request_in
+from etcdpilot.libs.salvage.database import SalvagedState, state_of
+from etcdpilot.libs.salvage.history import RecordHistory
+from etcdpilot.libs.salvage.pages import DamagedFile
+from etcdpilot.libs.salvage.records import RecordReader
+from etcdpilot.libs.salvage.results import Unsalvageable
+from etcdpilot.libs.salvage.roots import read_tables_of, root_at
+from etcdpilot.libs.snapshot.mvcc import KEYS
+from etcdpilot.libs.snapshot.records import key_value
+from etcdpilot.libs.snapshot.values import Expected, FaultKind
+from etcdpilot.libs.snapshot.verify import verify
+from etcdpilot.libs.wal.entries import WalEntries
+
+
+class BaseSnapshot:
+    """Puts its records into the history. Unsalvageable if it is damaged or from another cluster."""
+
+    def __init__(
+        self, path: Path, history: RecordHistory, wal: WalEntries | None, stack: ExitStack
+    ) -> None:
+        verdict = verify(path, Expected(cluster_id=(wal.cluster_id or None) if wal else None))
+        harmless = (FaultKind.NO_CHECKSUM, FaultKind.WRONG_CLUSTER)
+        faults = [each.what for each in verdict.faults if each.kind not in harmless]
+        if faults or verdict.snapshot is None:
+            raise Unsalvageable(f"the base {path} is not a sound snapshot: {faults[0]}")
+        self.has_checksum = all(each.kind is not FaultKind.NO_CHECKSUM for each in verdict.faults)
+        file = DamagedFile(path)
+        stack.callback(file.close)
+        self.file = file.descriptor
+        root = root_at(file, max(filter(None, file.metas), key=lambda each: each.transaction).root)
+        if root is None:
+            raise Unsalvageable(f"the base {path} is not a snapshot of etcd")
+        read_tables_of(file, root)
+        reader, snapshot = RecordReader(file, history), verdict.snapshot
+        rows = reader.tree(root.buckets[KEYS], snapshot.compact_revision)
+        agreeing, others = history.overlay(rows, file.descriptor, snapshot.current_revision)
+        self.state: SalvagedState = state_of(root, reader)
+        if not self.state.is_whole:
+            raise Unsalvageable(f"the base {path} is not a sound snapshot: records are missing")
+        self.is_of_wal = (
+            wal is not None and verdict.same_cluster is not False and self._fits(history, wal)
+        )
+        if not agreeing and wal is not None and not self.is_of_wal:
+            raise Unsalvageable(
+                f"the base {path} is from another cluster than the WAL, or from before a restore"
+            )
+        if others > agreeing and self.state.scheduled < history.last > self.state.revision:
+            raise Unsalvageable(
+                f"the base {path} has other records than the database, so it is from another cluster"
+            )
+
+    def _fits(self, history: RecordHistory, wal: WalEntries) -> bool:
+        """A cluster that is built or restored again can get the same IDs. So the WAL must also have
+        the term of the base, and its last put if it goes back that far."""
+        state = self.state
+        if state.term and wal.term_at(state.index) not in (0, state.term):
+            return False
+        last = [
+            x for x in history.between((state.revision, 0), (state.revision + 1, 0)) if x.version
+        ]
+        if not last:
+            return True
+        wanted, has_puts = key_value(history.content(last[0])), False
+        for entry in wal.between(0, state.index):
+            try:
+                kind, request, _ = request_in(entry)
+            except UnknownRequest:
+                return True
+            for _, name, put in parts_of(kind, request) if kind in KEY_REQUESTS else ():
+                has_puts |= name == "put"
+                if (
+                    name == "put"
+                    and put.key == wanted.key
+                    and (put.ignore_value or put.value == wanted.value)
+                ):
+                    return True
+        is_unbroken = wal.first <= state.index and wal.has_all(wal.first - 1, state.index)
+        return not (has_puts and is_unbroken)

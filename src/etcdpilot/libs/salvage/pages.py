@@ -1,0 +1,171 @@
+"""Reads a damaged bbolt file: walks its trees around bad pages, and finds pages outside of them."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterator
+from itertools import pairwise
+from pathlib import Path
+from typing import NamedTuple
+
+from etcdpilot.libs.salvage.results import Unsalvageable
+from etcdpilot.libs.snapshot.bbolt import (
+    BRANCH,
+    DEEPEST,
+    LEAF,
+    PAGE,
+    PAGE_SIZES,
+    Bucket,
+    Corrupt,
+    Leaf,
+    Meta,
+    branch_items,
+    inline_leaf,
+    meta_in,
+)
+
+FREELIST = 0x10
+LARGEST_PAGE = 256 << 20  # with its overflow; a request has 1.5 MiB by default
+SCANNED = 1 << 20  # bytes that are read at once
+
+
+class PlacedLeaf(NamedTuple):
+    """`offset` is that of `leaf.data` in the file; negative for an inline leaf."""
+
+    number: int
+    offset: int
+    leaf: Leaf
+
+
+class BadPage(NamedTuple):
+    """`first`: the first key that was below it; empty for a root."""
+
+    number: int
+    first: bytes
+
+
+class DamagedFile:
+    """OSError if it cannot be opened. A block that the disk cannot read is a bad page."""
+
+    def __init__(self, path: Path) -> None:
+        self.descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+        status = os.fstat(self.descriptor)
+        if not stat.S_ISREG(status.st_mode):
+            self.close()
+            raise Unsalvageable(f"{path} is not a regular file")
+        self.size = status.st_size
+        self.page_size = max(PAGE_SIZES, key=self._signs_of)
+        self.metas = self._metas(self.page_size)
+
+    def close(self) -> None:
+        os.close(self.descriptor)
+
+    def kind_of(self, number: int) -> int:
+        """0 if no page with this number begins there."""
+        return kind_in(self._bytes(number * self.page_size, PAGE.size), 0, number)
+
+    def bucket_leaves(self, bucket: Bucket) -> Iterator[PlacedLeaf | BadPage]:
+        if bucket.root:
+            yield from self.walk(bucket.root)
+            return
+        try:
+            yield PlacedLeaf(0, -1, inline_leaf(bucket))
+        except Corrupt:
+            yield BadPage(0, b"")
+
+    def walk(
+        self, number: int, first: bytes = b"", limit: bytes | None = None, depth: int = 0
+    ) -> Iterator[PlacedLeaf | BadPage]:
+        """In the order of the keys. A page must begin with the key that its parent has for it, and
+        end before the next one. That finds outdated pages too, and lets no page count twice."""
+        try:
+            data, kind, count = self._page(number)
+            if kind == LEAF:
+                leaf = leaf_in(data, count, number)
+                keys = [next(leaf.items())[0], leaf.last_key()] if count else []
+                require_bounds(keys, first, limit)
+                yield PlacedLeaf(number, number * self.page_size, leaf)
+                return
+            children = branch_items(data, count, number)
+            keys = [key for key, _ in children]
+            require_bounds(keys, first, limit)
+            if depth >= DEEPEST or not keys or any(a >= b for a, b in pairwise([b"", *keys])):
+                raise Corrupt(f"page {number} is not a branch")
+        except Corrupt:
+            yield BadPage(number, first)
+            return
+        for (key, child), following in zip(children, [*keys[1:], limit], strict=True):
+            yield from self.walk(child, key, following, depth + 1)
+
+    def heads(self) -> Iterator[tuple[int, int, bytes]]:
+        """Number, kind and first page of every leaf and branch in the file, in use or freed."""
+        size = self.page_size
+        for start in range(0, self.size, SCANNED):
+            piece = self._bytes(start, SCANNED) or b"".join(
+                self._bytes(at, size).ljust(size, b"\0")
+                for at in range(start, start + SCANNED, size)
+            )
+            for at in range(0, len(piece), size):
+                number = (start + at) // size
+                if (kind := kind_in(piece, at, number)) in (BRANCH, LEAF):
+                    yield number, kind, piece[at : at + size]
+
+    def loose_leaf(self, number: int) -> PlacedLeaf | None:
+        """A leaf that may have been freed. If its overflow pages were used again, the first of
+        those has a header."""
+        try:
+            data, _, count = self._page(number)
+            further = range(1, len(data) // self.page_size)
+            if any(kind_in(data, each * self.page_size, number + each) for each in further):
+                return None
+            return PlacedLeaf(number, number * self.page_size, leaf_in(data, count, number))
+        except Corrupt:
+            return None
+
+    def _page(self, number: int) -> tuple[bytes, int, int]:
+        size = self.page_size
+        data = self._bytes(number * size, size) if 2 <= number < self.size // size else b""
+        if len(data) < size or kind_in(data, 0, number) not in (BRANCH, LEAF):
+            raise Corrupt(f"page {number} is neither branch nor leaf")
+        _, kind, count, overflow = PAGE.unpack_from(data)
+        if overflow * size > min(LARGEST_PAGE, self.size):
+            raise Corrupt(f"page {number} is too long")
+        if overflow:
+            data += self._bytes((number + 1) * size, overflow * size)
+        return data, kind, count
+
+    def _metas(self, size: int) -> list[Meta | None]:
+        return [meta_in(self._bytes(number * size, size), size) for number in (0, 1)]
+
+    def _signs_of(self, size: int) -> tuple[bool, int]:
+        """That this is the size of a page. A meta page names it; else pages have their numbers."""
+        step = max(1, self.size // size // 200)
+        numbers = range(2, self.size // size, step)
+        heads = sum(bool(kind_in(self._bytes(n * size, PAGE.size), 0, n)) for n in numbers)
+        return any(self._metas(size)), heads
+
+    def _bytes(self, offset: int, length: int) -> bytes:
+        try:
+            return os.pread(self.descriptor, length, offset) if offset < self.size else b""
+        except OSError:
+            return b""
+
+
+def kind_in(data: bytes, at: int, number: int) -> int:
+    if len(data) < at + PAGE.size:
+        return 0
+    identity, kind, _, _ = PAGE.unpack_from(data, at)
+    return int(kind) if identity == number and kind in (BRANCH, LEAF, FREELIST) else 0
+
+
+def leaf_in(data: bytes, count: int, number: int) -> Leaf:
+    leaf = Leaf(data, PAGE.size, count, f"page {number}")
+    if leaf.end is None:
+        raise Corrupt(f"the items of page {number} do not follow each other")
+    return leaf
+
+
+def require_bounds(keys: list[bytes], first: bytes, limit: bytes | None) -> None:
+    if (first and keys[:1] != [first]) or (limit is not None and keys and keys[-1] >= limit):
+        raise Corrupt("a page does not have the keys that its parent says")

@@ -1,0 +1,35 @@
+"""Finds the database and the WAL of a member."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from etcdpilot.libs.salvage.results import Unsalvageable
+from etcdpilot.libs.values import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class DataPlaces:
+    """Where they should be: a path that does not exist is damage. Without `wal`, none is
+    expected."""
+
+    database: Path | None
+    wal: Path | None
+    snap: Path | None = None  # the directory, which may have a database that the leader has sent
+
+
+def find_places(path: Path, wal_dir: Path | None = None) -> DataPlaces:
+    """`path` is a data directory, its member/ or member/snap/, or a file. A file has no WAL unless
+    `wal_dir` is given."""
+    if not path.is_dir():
+        return DataPlaces(path, wal_dir)
+    for member in (path / "member", path):
+        if (member / "snap").is_dir() or (member / "wal").is_dir():
+            return DataPlaces(member / "snap" / "db", wal_dir or member / "wal", member / "snap")
+    if (path / "db").is_file() or path.resolve().name == "snap":
+        return DataPlaces(path / "db", wal_dir or path.resolve().parent / "wal", path)
+    if wal_dir is not None:
+        return DataPlaces(path / "member" / "snap" / "db", wal_dir)
+    raise Unsalvageable(
+        f"{path} is not a data directory of etcd: it has no member/snap and no member/wal"
+    )

@@ -1,0 +1,143 @@
+"""Writes a snapshot from sorted items, in the memory of a few pages.
+
+Leaves are written as the items arrive, and branches as they fill. The meta pages lie first but are
+known last, so the checksum needs a second reading of the file. There is no freelist: no page is
+free, and etcd's own files have none.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import struct
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain, islice
+from pathlib import Path
+from typing import BinaryIO
+
+from etcdpilot.libs.snapshot.bbolt import (
+    BRANCH,
+    BUCKET,
+    BUCKET_FLAG,
+    LEAF,
+    MAGIC,
+    META,
+    NO_FREELIST,
+    PAGE,
+    VERSION,
+    fnv1a,
+)
+
+Item = tuple[bytes, bytes]  # key, value
+Child = tuple[bytes, int]  # the first key below a page, and its number
+
+PAGE_SIZE = 4096
+META_PAGE = 4
+LEAF_ELEMENT, BRANCH_ELEMENT = struct.Struct("<4I"), struct.Struct("<IIQ")
+CHILDREN = 118  # with the names of records, one more still fits into a page
+
+
+def write_snapshot(path: Path, buckets: Mapping[bytes, Iterable[Item]]) -> None:
+    """Create `path`, completely or not at all. FileExistsError if it exists; ValueError if the keys
+    of a bucket do not ascend."""
+    partial = path.with_name(f"{path.name}.partial")
+    partial.unlink(missing_ok=True)
+    handle = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    try:
+        with os.fdopen(handle, "r+b", buffering=1 << 20) as file:
+            PageWriter(file).write_database(buckets)
+            file.seek(0)
+            file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
+            file.flush()
+            os.fsync(handle)
+        if os.path.lexists(path):
+            raise FileExistsError(path)
+        partial.rename(path)
+    finally:
+        partial.unlink(missing_ok=True)
+
+
+class PageWriter:
+    def __init__(self, file: BinaryIO) -> None:
+        self._file, self._pages = file, 2
+
+    def write_database(self, buckets: Mapping[bytes, Iterable[Item]]) -> None:
+        self._file.seek(2 * PAGE_SIZE)
+        roots = [(name, BUCKET.pack(self._tree(buckets[name]), 0)) for name in sorted(buckets)]
+        root = self._tree(roots, BUCKET_FLAG)
+        self._file.seek(0)
+        for number in (0, 1):
+            self._file.write(meta_page(number, PAGE_SIZE, root, self._pages, transaction=number))
+
+    def _tree(self, items: Iterable[Item], flags: int = 0) -> int:
+        """Returns its root."""
+        level = self._leaves(items, flags)
+        while len(first := list(islice(level, 2))) > 1:
+            level = self._branches(chain(first, level))
+        return first[0][1]
+
+    def _leaves(self, items: Iterable[Item], flags: int) -> Iterator[Child]:
+        """A leaf grows into further pages until at most an eighth of it is unused."""
+        leaf: list[Item] = []
+        used, previous = PAGE.size, b""
+        for item in items:
+            key, value = item
+            if key <= previous:
+                raise ValueError(f"the key {key!r} does not sort after {previous!r}")
+            needed, free = LEAF_ELEMENT.size + len(key) + len(value), -used % PAGE_SIZE
+            if needed > free and 8 * free <= used + free:
+                yield leaf[0][0], self._append(leaf_page(self._pages, leaf, PAGE_SIZE, flags))
+                leaf, used = [], PAGE.size
+            leaf.append(item)
+            used, previous = used + needed, key
+        yield (
+            leaf[0][0] if leaf else b"",
+            self._append(leaf_page(self._pages, leaf, PAGE_SIZE, flags)),
+        )
+
+    def _branches(self, children: Iterable[Child]) -> Iterator[Child]:
+        """Each gets at least two children. With one, etcd starts, but panics in a compaction."""
+        waiting: list[Child] = []
+        for child in children:
+            waiting.append(child)
+            if len(waiting) == CHILDREN + 2:
+                yield waiting[0][0], self._append(branch_page(self._pages, waiting[:CHILDREN]))
+                del waiting[:CHILDREN]
+        yield waiting[0][0], self._append(branch_page(self._pages, waiting))
+
+    def _append(self, page: bytes) -> int:
+        number = self._pages
+        self._file.write(page)
+        self._pages += len(page) // PAGE_SIZE
+        return number
+
+
+def leaf_page(number: int, items: list[Item], page_size: int, flags: int = 0) -> bytes:
+    elements, position = [], LEAF_ELEMENT.size * len(items)
+    for key, value in items:
+        elements.append(LEAF_ELEMENT.pack(flags, position, len(key), len(value)))
+        position += len(key) + len(value) - LEAF_ELEMENT.size
+    return page_of(number, LEAF, elements, chain.from_iterable(items), position, page_size)
+
+
+def branch_page(number: int, children: list[Child]) -> bytes:
+    elements, position = [], BRANCH_ELEMENT.size * len(children)
+    for key, child in children:
+        elements.append(BRANCH_ELEMENT.pack(position, len(key), child))
+        position += len(key) - BRANCH_ELEMENT.size
+    return page_of(number, BRANCH, elements, (key for key, _ in children), position, PAGE_SIZE)
+
+
+def page_of(
+    number: int, kind: int, elements: list[bytes], texts: Iterable[bytes], length: int, size: int
+) -> bytes:
+    """`length` is that of the texts."""
+    used = PAGE.size + LEAF_ELEMENT.size * len(elements) + length
+    header = PAGE.pack(number, kind, len(elements), (used - 1) // size)
+    return b"".join((header, *elements, *texts, bytes(-used % size)))
+
+
+def meta_page(number: int, page_size: int, root: int, pages: int, transaction: int) -> bytes:
+    fields = META.pack(MAGIC, VERSION, page_size, 0, root, 0, NO_FREELIST, pages, transaction, 0)
+    body = fields[:-8] + struct.pack("<Q", fnv1a(fields[:-8]))
+    return (PAGE.pack(number, META_PAGE, 0, 0) + body).ljust(page_size, b"\0")

@@ -1,0 +1,260 @@
+"""Reads all files of a WAL, also behind damage, and finds the entries that count.
+
+Raft overwrites entries that were never committed: the file then has an index twice, and the later
+entry counts. The entries stay in their files. Memory: one file, and 32 bytes for each entry.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from contextlib import ExitStack
+from itertools import pairwise
+from pathlib import Path
+from typing import BinaryIO, NamedTuple
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.libs.wal.frames import (
+    CHECKSUM,
+    ENTRY,
+    METADATA,
+    RECORD,
+    SECTOR,
+    SNAPSHOT,
+    STATE,
+    intact_records,
+    number,
+    numbers_and_texts,
+    records,
+    records_after,
+)
+
+FILE_NAME = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
+FULL_FILE = 64_000_000  # etcd reserves so much, and begins the next file after it
+OFFSET_BITS = 40
+BLOCK = 4096
+
+
+class RaftEntry(NamedTuple):
+    number: int  # its index
+    term: int
+    changes_members: bool
+    data: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class WalFault:
+    """`text` follows the name of the file. `after`: the index of the last entry before it."""
+
+    file: str
+    text: str
+    after: int
+
+
+class WalEntries:
+    """The entries of a WAL directory, in the order of their indexes. OSError if it cannot be
+    read."""
+
+    def __init__(self, directory: Path) -> None:
+        self.files = sorted(each for each in directory.iterdir() if FILE_NAME.fullmatch(each.name))
+        self.member_id = self.cluster_id = self.committed = 0
+        self.snapshots: list[tuple[int, int]] = []  # index, term
+        self.faults: list[WalFault] = []
+        self.is_end_certain = True  # False: entries may have followed the last one
+        self.is_torn = False  # a crash has cut off the last record, which was never acknowledged
+        self._indexes, self._terms = array("Q"), array("Q")
+        self._places, self._sizes = array("Q"), array("Q")
+        self._is_after_damage, self._committed_before = False, 0
+        self._read_files()
+
+    @property
+    def first(self) -> int:
+        return self._indexes[0] if self._indexes else 0
+
+    @property
+    def last(self) -> int:
+        return self._indexes[-1] if self._indexes else 0
+
+    @property
+    def reaches(self) -> int:
+        """The highest index that the log has or mentions."""
+        return max(self.last, self.committed, *(index for index, _ in self.snapshots))
+
+    @property
+    def is_restored(self) -> bool:
+        """The keys of a restored cluster were never in its WAL, which begins with a snapshot of
+        the term 1."""
+        return any(index and term == 1 for index, term in self.snapshots)
+
+    def term_at(self, index: int) -> int:
+        """0 if the log does not have the entry."""
+        place = bisect_left(self._indexes, index)
+        return self._terms[place] if self._indexes[place : place + 1].count(index) else 0
+
+    def count(self, after: int, upto: int) -> int:
+        return max(0, bisect_right(self._indexes, upto) - bisect_right(self._indexes, after))
+
+    def has_all(self, after: int, upto: int) -> bool:
+        return self.count(after, upto) == max(0, upto - after)
+
+    def between(self, after: int, upto: int) -> Iterator[RaftEntry]:
+        """Those that it has with `after` < index ≤ `upto`."""
+        places = range(bisect_right(self._indexes, after), bisect_right(self._indexes, upto))
+        with ExitStack() as stack:
+            opened: dict[int, BinaryIO] = {}
+            for place in places:
+                file, offset = divmod(self._places[place], 1 << OFFSET_BITS)
+                if file not in opened:
+                    opened[file] = stack.enter_context(self.files[file].open("rb"))
+                opened[file].seek(offset)
+                fields = numbers_and_texts(opened[file].read(self._sizes[place]))
+                data = fields.get(4)
+                yield RaftEntry(
+                    self._indexes[place],
+                    self._terms[place],
+                    bool(fields.get(1)),
+                    data if isinstance(data, bytes) else b"",
+                )
+
+    def _read_files(self) -> None:
+        sequence = [int(each.name[:16], 16) for each in self.files]
+        missing = {later: one + 1 for one, later in pairwise(sequence) if later > one + 1}
+        for place, path in enumerate(self.files):
+            if sequence[place] in missing:
+                self._damaged(f"{missing[sequence[place]]:016x}-….wal", "is missing")
+            self._read_file(place, readable_content(path))
+
+    def _read_file(self, place: int, content: bytes) -> None:
+        name, at, checksum = self.files[place].name, 0, 0
+        while True:
+            end = self._read_records(place, content, at, checksum)
+            resumption = next_intact(content, end)
+            if resumption is None:
+                break
+            at, checksum = resumption
+            self._damaged(name, f"is damaged from byte {end} to {at}")
+        ending = ending_of(content, end)
+        is_last = place == len(self.files) - 1
+        if ending == TORN and is_last:
+            self.is_torn = True
+        elif ending and (is_last or ending != CLOSED):
+            self._damaged(name, DAMAGED.format(end) if ending == TORN else ending.format(end))
+
+    def _read_records(self, place: int, content: bytes, at: int, checksum: int) -> int:
+        """Returns the end of the last intact one."""
+        for end, kind, _, data in intact_records(content, at, checksum):
+            if kind == ENTRY:
+                offset = at + 8 + int.from_bytes(content[at : at + 7], "little") - len(data)
+                self._add_entry(data, place << OFFSET_BITS | offset)
+            elif kind == STATE:
+                self.committed = max(self.committed, number(data, 3))
+            elif kind == SNAPSHOT:
+                self._add_snapshot(number(data, 1), number(data, 2))
+            elif kind == METADATA:
+                self.member_id, self.cluster_id = number(data, 1), number(data, 2)
+            elif kind != CHECKSUM:
+                break
+            at = end
+        return at
+
+    def _add_entry(self, data: bytes, place: int) -> None:
+        head = numbers_and_texts(data[:32])
+        term, index = head.get(2, 0), head.get(3, 0)
+        if not (isinstance(term, int) and isinstance(index, int) and index):
+            return
+        if self._indexes and index <= self._indexes[-1]:
+            self._drop_after(index - 1)
+        # The records that are missing may have overwritten entries of the older term.
+        is_broken = self._is_after_damage or index > self.last + 1
+        if is_broken and self._terms and term != self._terms[-1]:
+            self._drop_after(self._committed_before if self._is_after_damage else self.committed)
+        self._is_after_damage, self.is_end_certain = False, True
+        self._indexes.append(index)
+        self._terms.append(term)
+        self._places.append(place)
+        self._sizes.append(len(data))
+
+    def _add_snapshot(self, index: int, term: int) -> None:
+        """One that the leader has sent replaces all entries that were not committed."""
+        self.snapshots.append((index, term))
+        if index > self.committed and self.term_at(index) != term:
+            self._drop_after(self.committed)
+
+    def _drop_after(self, index: int) -> None:
+        kept = bisect_right(self._indexes, index)
+        for each in (self._indexes, self._terms, self._places, self._sizes):
+            del each[kept:]
+
+    def _damaged(self, file: str, text: str) -> None:
+        self.faults.append(WalFault(file, text, self.last))
+        if not self._is_after_damage:
+            self._committed_before = self.committed
+        self._is_after_damage, self.is_end_certain = True, False
+
+
+def readable_content(path: Path) -> bytes:
+    """With ones in the place of blocks that a failing disk cannot read."""
+    with path.open("rb", buffering=0) as file:
+        try:
+            return file.readall()
+        except OSError as error:
+            if error.errno != errno.EIO:
+                raise
+        blocks = []
+        for at in range(0, os.fstat(file.fileno()).st_size, BLOCK):
+            try:
+                blocks.append(os.pread(file.fileno(), BLOCK, at))
+            except OSError:
+                blocks.append(b"\xff" * BLOCK)
+        return b"".join(blocks)
+
+
+def next_intact(content: bytes, damaged: int) -> tuple[int, int] | None:
+    """Where reading can go on after the record at `damaged`, and the checksum before that place.
+
+    A record can be checked only with the checksum of the one before. If that was destroyed, the
+    first record after the damage serves only to check the second.
+    """
+    if content.count(0, damaged) == len(content) - damaged:
+        return None
+    own = next(records(content, damaged), None)
+    for candidates in ([own] if own else [], records_after(content, damaged)):
+        for end, record in candidates:
+            checksum = number(record, 2) & 0xFFFF_FFFF
+            following = next(intact_records(content, end, checksum), None)
+            if following and following[3]:
+                return end, checksum
+    return None
+
+
+TORN = "torn"
+DAMAGED = "is damaged from byte {} on"
+CUT = "is cut off after byte {}"
+CLOSED = "is full, and the next file is missing"
+
+
+def ending_of(content: bytes, end: int) -> str:
+    """What is wrong after the last intact record, which ends at `end`; empty if nothing is.
+
+    A crash leaves a record with a sector that was not written, in a file of the full size. etcd's
+    repair of that leaves a shorter file, which ends with a record. File systems cut at a sector.
+    """
+    size = len(content)
+    if not end:
+        return "is damaged from its beginning" if content.count(0) < size else "is empty"
+    if end == size:
+        return CLOSED if size >= FULL_FILE else CUT if size % SECTOR == 0 else ""
+    if content.count(0, end) == size - end:
+        return ""
+    record_end = end + 8 + int.from_bytes(content[end : end + 7], "little")
+    if record_end > 2 * FULL_FILE:
+        return DAMAGED
+    if record_end > size:
+        return CUT if size < FULL_FILE else TORN if RECORD.match(content, end + 8) else DAMAGED
+    last_sector = (record_end - 1) // SECTOR * SECTOR
+    is_unwritten = last_sector > end and content.count(0, last_sector) == size - last_sector
+    return TORN if is_unwritten else DAMAGED

@@ -1,0 +1,74 @@
+"""What etcd can read of a WAL file: it stops at the first damaged record."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from etcdpilot.libs.wal.frames import (
+    ENTRY,
+    SNAPSHOT,
+    STATE,
+    intact_records,
+    number,
+    numbers_and_texts,
+)
+
+OF_MEMBERS = b"\x08\x01"  # how an entry begins that changes the members
+
+
+@dataclass(slots=True)
+class WalSummary:
+    """The last entry and state in one file of the log, and the end of its last complete record.
+
+    `position`: the term and the index up to which the log goes. The leader sends a snapshot instead
+    of entries to a member that was down for long.
+    """
+
+    last_entry: int = 0
+    unbroken_from: int = 0  # no entry is missing between this one and the last
+    position: tuple[int, int] = (0, 0)
+    term: int = 0
+    vote: int = 0
+    committed: int = 0
+    checksum: int = 0
+    end: int = 0
+    snapshots: list[tuple[int, int]] = field(default_factory=list)  # term, index
+    changes: list[tuple[int, bytes]] = field(default_factory=list)  # index, raft's ConfChange
+
+
+def read_log(content: bytes) -> WalSummary:
+    log = WalSummary()
+    for end, kind, checksum, data in intact_records(content):
+        log.end, log.checksum = end, checksum
+        if kind == ENTRY:
+            index = number(data, 3)
+            if not log.unbroken_from <= index <= log.last_entry + 1 or not log.last_entry:
+                log.unbroken_from = index
+            log.last_entry = index
+            log.position = (number(data, 2), log.last_entry)
+            if data.startswith(OF_MEMBERS):
+                change = numbers_and_texts(data).get(4)
+                log.changes += [(index, change)] if isinstance(change, bytes) else []
+        elif kind == SNAPSHOT:
+            log.snapshots.append((number(data, 2), number(data, 1)))
+            log.position = max(log.position, log.snapshots[-1])
+        elif kind == STATE:
+            log.term, log.vote, log.committed = number(data, 1), number(data, 2), number(data, 3)
+    return log
+
+
+def has_all_entries_after(directory: Path, index: int) -> bool:
+    """Whether the log has every entry from the one after `index` to its end. It has a gap where the
+    leader has sent a snapshot instead."""
+    needed = 0  # the first entry of the later files
+    for path in sorted(directory.glob("*.wal"), reverse=True):
+        log = read_log(path.read_bytes())
+        if log.last_entry + 1 < needed or (not needed and log.position[1] > log.last_entry):
+            return False
+        if not log.last_entry:
+            continue
+        if log.unbroken_from <= index + 1:
+            return True
+        needed = log.unbroken_from
+    return False
