@@ -32,6 +32,7 @@ FILES = (
     "etcdpilot/model/advice.py",
     "etcdpilot/model/etcd/__init__.py",
     "etcdpilot/model/etcd/answers.py",
+    "etcdpilot/model/etcd/capabilities.py",
     "etcdpilot/model/errors.py",
     "etcdpilot/model/etcd/learners.py",
     "etcdpilot/model/inputs.py",

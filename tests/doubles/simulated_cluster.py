@@ -44,7 +44,9 @@ from etcdpilot.model.steps.member_steps import (
 )
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
+    CheckOldRelease,
     CheckStoredMembership,
+    DropV2Store,
     EnableDowngrade,
     SaveRaftSnapshots,
 )
@@ -189,6 +191,8 @@ class SimulatedCluster(SimulatedMembers):
                 self.recorded = replace(self.recorded, backed_up=self.clock.now())
                 hosts = (self.host_of(entry) for entry in self.voters() if self.answers(entry))
                 self.saved = min(host.ran for host in hosts if host and host.ran)
+            case CheckOldRelease() | DropV2Store():
+                self.require(self.has_quorum(), step)
             case CheckStoredMembership(members):
                 for name in members:
                     ran = self.hosts[name].ran

@@ -17,12 +17,11 @@ from etcdpilot import SyncClient
 from etcdpilot.clusterfile.edit import set_option
 from etcdpilot.etcd import cluster as cluster_calls
 from etcdpilot.etcd.errors import NotYet, Unsupported
-from lab.base import cache_folder
 from tests.etcd_versions import all_versions
 from tests.local.changing import KILLED, Cluster
+from tests.old_releases import ETCD_3_2, ETCD_3_3
 
-OLD = cache_folder() / "tools" / "etcd-3.3"
-OLDER = cache_folder() / "tools" / "etcd-3.2"
+OLD, OLDER = ETCD_3_3.directory, ETCD_3_2.directory
 NEXT = next((each for each in all_versions() if each.line == (3, 4)), None)
 pytestmark = [
     pytest.mark.local,
@@ -147,13 +146,10 @@ def test_no_learner_is_added_while_one_member_still_runs_3_3(cluster: Cluster):
     assert len(member_ids(url)) == 3
 
 
-def test_backups_warn_of_v2_keys_and_only_the_user_turns_the_api_off(cluster: Cluster):
+def test_backups_have_the_v2_keys_and_only_the_user_turns_the_api_off(cluster: Cluster):
     url = begin(cluster, 1)
     v2(url, "db-1")
-    assert "v2 keys" in cluster.run("backup", "save").err
-    saved = cluster.run("backup", "save", "a.db", "--endpoints", url, "-o", "json")
-    assert "v2 keys" in saved.document["warnings"][0]
-    assert "v2 keys" in cluster.run("upkeep", "run", code=None).out
+    assert "1 v2 key" in cluster.run("backup", "save").out
 
     cluster.edit("3.3.15", NEXT.version)
     cluster.edit(str(OLD), str(NEXT.directory))
@@ -161,11 +157,11 @@ def test_backups_warn_of_v2_keys_and_only_the_user_turns_the_api_off(cluster: Cl
     assert "db-1" in v2(url)
     cluster.file.write_text(set_option(cluster.file.read_text(), "enable-v2", "false"))
     applied = cluster.run("apply", "--yes").out
-    assert "v2 keys" in applied and "enable-v2: default → false" in applied
+    assert "enable-v2: default → false" in applied
     with pytest.raises(urllib.error.HTTPError, match="404") as off:
         v2(url)
     off.value.close()
-    assert "v2" not in cluster.run("backup", "save", "b.db", "--endpoints", url).err
+    assert "v2 key" not in cluster.run("backup", "save", "b.db", "--endpoints", url).out
 
 
 def test_turning_the_v2_api_off_before_the_upgrade_takes_effect(cluster: Cluster):
@@ -173,7 +169,7 @@ def test_turning_the_v2_api_off_before_the_upgrade_takes_effect(cluster: Cluster
     v2(url, "db-1")
     cluster.file.write_text(set_option(cluster.file.read_text(), "enable-v2", "false"))
     cluster.run("apply", "--yes")
-    assert "v2" not in cluster.run("backup", "save").err
+    assert "v2 key" not in cluster.run("backup", "save").out
 
 
 @pytest.mark.skipif(not OLDER.exists(), reason="needs etcd 3.2: run lab/binaries --tools")

@@ -4,7 +4,6 @@ back as far as etcd allows."""
 from __future__ import annotations
 
 import re
-import shlex
 import ssl
 import urllib.request
 from pathlib import Path
@@ -14,6 +13,7 @@ import pytest
 from etcdpilot.model.etcd.releases import RECOMMENDED
 from tests.etcd_versions import all_versions
 from tests.extent import LONG
+from tests.local.advice import in_shell, suggested
 from tests.local.changing import KILLED, Cluster, had_quorum
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(400)]
@@ -155,21 +155,15 @@ def options(cluster: Cluster, *pairs: str) -> None:
 
 
 def follow_advice_about_v2_data(cluster: Cluster, said: str) -> None:
-    """Run its commands, and edit the options where it says so."""
-    edits, api = iter(("enable-v2: true", "snapshot-count: 1")), {}
-    for line in (each.strip() for each in said.splitlines()):
-        words = (
-            shlex.split(line.replace("KEY", "/seeded"))[1:] if line.startswith("etcdpilot ") else []
-        )
-        if line.endswith(("ETCDCTL_API=2", "ETCDCTL_API")):
-            api = {"ETCDCTL_API": "2"} if line.startswith("export") else {}
-        elif words == ["apply"]:
-            options(cluster, next(edits))
-        elif words[:2] == ["upgrade", "3.6.16"]:
-            cluster.edit("  options: {snapshot-count: 1}\n", "")
-            cluster.run(*words, "--yes")
-        elif words:
-            cluster.run(*words, *(["--yes"] if words[0] == "upgrade" else []), env=api)
+    """Run its commands, and edit the options where it says so. The last one names further ones."""
+    *preparing, last = suggested(said)
+    for line in preparing:
+        if line == "etcdpilot apply":
+            options(cluster, "enable-v2: true", "snapshot-count: 100")
+        else:
+            in_shell(cluster, f"{line} --yes")
+    for line in suggested(in_shell(cluster, f"{last} --yes", code=3)):
+        in_shell(cluster, f"{line} --yes" if " upgrade " in line else line)
 
 
 @pytest.mark.parametrize("is_edited", [False, True])
@@ -178,7 +172,6 @@ def test_an_upgrade_to_3_6_says_how_to_remove_keys_of_the_v2_api(cluster: Cluste
     cluster.begin_with(1, "--etcd", str(THERE["3.5.35"] / "etcd"))
     options(cluster, "enable-v2: true")
     assert v2(cluster, "PUT", "seeded", "yes") == 201
-    assert "enable-v2 — was removed in etcd 3.6" in upgrade(cluster, "3.6.16", code=2).err
     options(cluster)
     if is_edited:
         cluster.edit("3.5.35", "3.6.16")
@@ -187,7 +180,7 @@ def test_an_upgrade_to_3_6_says_how_to_remove_keys_of_the_v2_api(cluster: Cluste
     assert "still has data of the v2 API" in said
     assert cluster.file.read_text() == before and versions(cluster) == {"3.5.35"}
     follow_advice_about_v2_data(cluster, said)
-    assert versions(cluster) == {"3.6.16"}
+    assert versions(cluster) == {"3.6.16"} and "yes" in cluster.run("kv", "get", "/seeded").out
     cluster.assert_healthy_and_unchanged("etcd-0")
 
 

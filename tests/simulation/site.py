@@ -13,7 +13,7 @@ import yaml
 from tests.simulation import company, folder
 from tests.simulation.replacements import simulated
 from tests.simulation.terminal import CLUSTER, Command
-from tests.simulation.variants import HOSTS, PATRONI_HOST, RELEASES, Variant
+from tests.simulation.variants import BEFORE_3_5, HOSTS, PATRONI_HOST, RELEASES, Variant
 from tests.simulation.world import patroni
 from tests.simulation.world.machine import File
 from tests.simulation.world.world import World
@@ -33,7 +33,7 @@ class Site:
         self.file = self.home / "site/cluster.yaml"
         self.built = {}
         self.home.mkdir(mode=0o700)
-        for release in RELEASES:
+        for release in (*BEFORE_3_5, *RELEASES):
             self.binaries(release).mkdir(parents=True, mode=0o700)
             for name in ("etcd", "etcdctl", "etcdutl"):
                 (self.binaries(release) / name).write_text(release)

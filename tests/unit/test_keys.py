@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
+from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.cli.main import main
 from etcdpilot.etcd.errors import Denied, Failure
 from etcdpilot.etcd.txn import Get, Put
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.changing import KeyImport
-from etcdpilot.features.keys.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header, RangeResult
 

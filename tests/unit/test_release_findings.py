@@ -41,6 +41,7 @@ def findings_for(*releases: str, **changes):
 def test_the_way_from_an_unmaintained_release_leads_through_every_minor(release, way, managed):
     remedy = findings_for(release, managed=managed)["VER-005"].remedy
     assert re.findall(r"\d\.[\d.]*\d", str(remedy)) == way
+    assert not managed or len(remedy.commands) == 1
 
 
 def test_an_upgrade_that_skipped_a_minor_release_is_not_finished_directly():

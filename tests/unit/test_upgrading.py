@@ -32,6 +32,7 @@ from etcdpilot.model.steps.release_steps import CheckStoredMembership
 from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, StartMembers
 from etcdpilot.planning.checks.last_runs import files_as_they_were
 from etcdpilot.planning.commands.apply import plan
+from etcdpilot.releases.shelf import Shelf
 from etcdpilot.rendering.marker import marker_text, read_marker, with_last_run, without_last_run
 from etcdpilot.workflows.upgrade import complete_release, upgrades
 from tests.doubles.simulated_cluster import SimulatedCluster
@@ -332,25 +333,27 @@ def test_a_replacement_starts_despite_the_longer_log_of_its_predecessor():
         ("3.5.16", "3.6.16", [str(RECOMMENDED[3, 5]), "3.6.16"]),
         ("3.4.23", "3.7.3", [str(RECOMMENDED[3, 5]), str(RECOMMENDED[3, 6]), "3.7.3"]),
         ("3.6.16", "3.5.35", ["3.5.35"]),
+        ("3.1.10", "3.5.35", ["3.2.32", "3.3.27", "3.4.45", "3.5.35"]),
+        ("3.2.32", "3.4.23", ["3.2.32", "3.3.27", "3.4.23"]),
         (str(RECOMMENDED[3, 5]), "3.6.16", [str(RECOMMENDED[3, 5]), "3.6.16"]),
     ],
 )
 def test_an_upgrade_installs_the_releases_on_the_way(first: str, target: str, way: list[str]):
     """The release in the cluster file is installed again if the upgrade to it may be unfinished."""
     wanted = replace(cluster(), version=Version.parse(first), source=Automatic())
-    assert [str(each) for each in upgrades(wanted, Version.parse(target), None)] == way
+    assert [str(each) for each in upgrades(wanted, Version.parse(target), Shelf())] == way
 
 
 def test_the_user_names_the_directory_of_every_release_on_the_way():
     wanted = replace(cluster(), version=Version(3, 4, 23), source=Directory("/opt/etcd-3.4.23"))
-    assert upgrades(wanted, Version(3, 7, 3), None) == (Version(3, 7, 3),)
+    assert upgrades(wanted, Version(3, 7, 3), Shelf()) == (Version(3, 7, 3),)
     wanted = replace(wanted, source=Automatic())
-    assert upgrades(wanted, Version(3, 7, 3), "/opt/etcd-3.7.3") == (Version(3, 7, 3),)
+    assert upgrades(wanted, Version(3, 7, 3), Shelf(("/opt/etcd-3.7.3",))) == (Version(3, 7, 3),)
 
 
 def test_a_minor_release_means_its_newest_patch_and_never_an_older_one():
     def chosen(text: str, now: str) -> str:
-        return complete_release(text, replace(cluster(), version=Version.parse(now)), None)
+        return complete_release(text, replace(cluster(), version=Version.parse(now)), Shelf())
 
     assert chosen("3.6", "3.5.35") == str(RECOMMENDED[3, 6])
     assert chosen("3.6", "3.6.99") == "3.6.99"

@@ -43,7 +43,9 @@ from etcdpilot.model.steps.member_steps import (
 )
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
+    CheckOldRelease,
     CheckStoredMembership,
+    DropV2Store,
     EnableDowngrade,
     SaveRaftSnapshots,
 )
@@ -151,7 +153,9 @@ class StepExecutor(StepContext):
                 return members.update(step, self)
             case (
                 SaveSnapshot()
+                | CheckOldRelease()
                 | CheckStoredMembership()
+                | DropV2Store()
                 | EnableDowngrade()
                 | CancelDowngrade()
                 | SaveRaftSnapshots()
@@ -192,16 +196,22 @@ class StepExecutor(StepContext):
     def upgrade_work(
         self,
         step: SaveSnapshot
+        | CheckOldRelease
         | CheckStoredMembership
+        | DropV2Store
         | EnableDowngrade
         | CancelDowngrade
         | SaveRaftSnapshots,
     ) -> Work:
-        from etcdpilot.applying import upgrades
+        from etcdpilot.applying import next_release, upgrades, v2_data
 
         match step:
             case SaveSnapshot():
                 return upgrades.save_snapshot(step, self)
+            case CheckOldRelease():
+                return next_release.check_old_release(step, self)
+            case DropV2Store():
+                return v2_data.drop_v2_store(step, self)
             case CheckStoredMembership():
                 return upgrades.check_member_tables(step, self)
             case EnableDowngrade():

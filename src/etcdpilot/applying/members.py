@@ -15,6 +15,7 @@ from etcdpilot.etcd.errors import NotYet, Rejected, UnknownOutcome
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
@@ -222,6 +223,9 @@ async def move_leader(step: MoveLeader, context: StepContext) -> AsyncIterator[s
     leading = [name for name, status in observed.statuses if leads(status, giver)]
     if giver is None or successor is None or not leading:
         return
+    status = observed.status(leading[0])
+    if isinstance(status, Known) and Capability.MOVE_LEADER.is_missing_in(status.value.version):
+        return  # it hands over when it is stopped
     at = context.connection.client().at(context.connection.endpoints[leading[0]])
     with suppress(UnknownOutcome):  # the leader is checked below
         await at.maintenance.move_leader(successor.id)

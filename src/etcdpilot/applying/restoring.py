@@ -26,6 +26,7 @@ from etcdpilot.applying.old_members import (
     with_old_data,
 )
 from etcdpilot.applying.services import leaders, start, stop_leader_last
+from etcdpilot.applying.v2_data import keep_v2_keys
 from etcdpilot.applying.waits import answers
 from etcdpilot.backups.comparing import hash_of_member
 from etcdpilot.files.writing import writing
@@ -78,6 +79,8 @@ async def prepare(step: PrepareData, context: StepContext) -> None:
     restore = record(context)
     async with as_its_tool_needs_it(restore, context) as given:
         await gather_all(*(prepare_on(name, given, restore.mark, context) for name in step.members))
+    if context.wanted.serves_v2 and context.recorded.formed:
+        await keep_v2_keys(restore, context)
 
 
 @asynccontextmanager

@@ -9,10 +9,12 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.next_release import cluster_version_reached
 from etcdpilot.applying.v2_data import require_no_v2_data
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.saving import save_to_store
 from etcdpilot.backups.source import choose_source
+from etcdpilot.backups.v2_keys import v2_exporter
 from etcdpilot.etcd.errors import Rejected
 from etcdpilot.files.writing import writing
 from etcdpilot.libs.identifiers import as_hex
@@ -45,7 +47,10 @@ PATIENCE = 60.0
 SETTLED_SECONDS = 15.0  # etcd checks the releases of all members every five seconds
 
 
-async def save_snapshot(step: SaveSnapshot, context: StepContext) -> None:
+async def save_snapshot(step: SaveSnapshot, context: StepContext) -> AsyncIterator[str]:
+    """It is the first step of an upgrade, so the previous upgrade must be complete by then."""
+    async for on in cluster_version_reached(context):
+        yield on
     name = await choose_source(context.connection)
     saved = await save_to_store(
         context.connection,
@@ -53,12 +58,15 @@ async def save_snapshot(step: SaveSnapshot, context: StepContext) -> None:
         context.wanted.name,
         DirectoryStore(context.state.backups),
         context.clock,
+        v2=v2_exporter(context.connection, context.wanted, context.hosts),
     )
     made = saved.manifest
     note_backup(
         context.state,
         LastBackup(made.name, saved.where, made.revision, made.taken_at, context.clock.now()),
     )
+    for warning in saved.warnings:
+        yield warning
 
 
 async def require_no_alarm(context: StepContext) -> None:
@@ -201,8 +209,7 @@ async def cancel_downgrade(context: StepContext) -> AsyncIterator[str]:
         yield "waiting until the cluster has cancelled its downgrade"
 
 
-# The default of snapshot-count.
-SNAPSHOT_COUNT = 10_000
+SNAPSHOT_COUNT = 100_000  # the default of snapshot-count from 3.2 to 3.5; later it is lower
 KEPT_ENTRIES = 5_000  # entries that the leader keeps in memory for members that are behind
 ENTRIES_AT_ONCE, CALLS_AT_ONCE = 1000, 100
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -9,16 +10,18 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.applying.last_runs import record_next_release
 from etcdpilot.applying.rollback import keep_programs
+from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.drivers.host_facts import question_for, version_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.hosts.install import hash_in_advance
+from etcdpilot.hosts.install import can_install_own, hash_in_advance, install_own
 from etcdpilot.hosts.interface import Binaries
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries
 from etcdpilot.releases.binaries import is_here, provide, provide_now, require_release
@@ -39,10 +42,15 @@ async def install_on(name: str, version: str, context: StepContext) -> None:
     host = await context.hosts.host(name)
     kept = f"{member.paths.library}/etcd-{version}"
     if Version.parse(version) != context.wanted.version and await holds(
-        kept, version, name, context
+        kept, version, name, context.wanted, context.hosts
     ):
         await record_next_release(name, Version.parse(version), "", context)
         await host.point_to(kept, member.paths.bin)
+        return
+    if own := await own_programs(name, version, context.wanted, context.hosts):
+        await record_next_release(name, Version.parse(version), "", context)
+        binaries = Binaries(version, own, member.paths.library, member.paths.bin)
+        await install_own((await context.hosts.ssh(name)).shell, binaries)
         return
     architecture = await host.architecture()
     directory = await provide(context.wanted.source, version, architecture)
@@ -51,9 +59,24 @@ async def install_on(name: str, version: str, context: StepContext) -> None:
     await host.install(Binaries(version, str(directory), member.paths.library, member.paths.bin))
 
 
-async def holds(directory: str, version: str, name: str, context: StepContext) -> bool:
-    member, host = context.wanted.machine(name), await context.hosts.host(name)
-    question = replace(question_for(context.wanted, member, ()), etcd=f"{directory}/etcd")
+async def own_programs(name: str, version: str, wanted: ClusterSpec, hosts: ClusterHosts) -> str:
+    """The directory on its host from which an adopted member runs this old release; empty if there
+    is none. Most of these releases have no published digest, so no download could be verified."""
+    is_old = Version.parse(version).line < OLDEST_LINE
+    if not (is_old and wanted.adopted and isinstance(wanted.source, Automatic)):
+        return ""
+    process = (await driver_of(wanted, name, hosts).inspect()).process
+    directory = posixpath.dirname(process.executable) if process else ""
+    if directory and await can_install_own((await hosts.ssh(name)).shell, directory):
+        return directory if await holds(directory, version, name, wanted, hosts) else ""
+    return ""
+
+
+async def holds(
+    directory: str, version: str, name: str, wanted: ClusterSpec, hosts: ClusterHosts
+) -> bool:
+    member, host = wanted.machine(name), await hosts.host(name)
+    question = replace(question_for(wanted, member, ()), etcd=f"{directory}/etcd")
     return version_of((await host.look(question)).version) == Known(Version.parse(version))
 
 
@@ -74,10 +97,15 @@ def source_refusals(wanted: ClusterSpec, agreed: Plan) -> Iterator[Refusal]:
 async def fetch_programs(agreed: Plan, wanted: ClusterSpec, hosts: ClusterHosts) -> None:
     """Download the needed release before the first step. SpecError if the source does not have
     it."""
-    names = receivers(wanted, agreed)
+    version = str(wanted.version)
+    names = [
+        name
+        for name in receivers(wanted, agreed)
+        if not await own_programs(name, version, wanted, hosts)
+    ]
     found = await gather_all(*(architecture_of(name, hosts) for name in names))
     for architecture in sorted(set(found)):
-        hash_in_advance(str(await provide(wanted.source, str(wanted.version), architecture)))
+        hash_in_advance(str(await provide(wanted.source, version, architecture)))
 
 
 def receivers(wanted: ClusterSpec, agreed: Plan) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ last: a snapshot without one is incomplete, and is ignored.
 prod/20260131T235959Z-1234-0a1b2c3d.db
 prod/20260131T235959Z-1234-0a1b2c3d.json
 prod/20260131T235959Z-1234-0a1b2c3d.state   with a recovery key: the state directory, encrypted
+prod/20260131T235959Z-1234-0a1b2c3d.v2.jsonl   an export of the v2 keys, if that API is on
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from pathlib import Path
 
 from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
 from etcdpilot.files.writing import writing
-from etcdpilot.libs.snapshot.values import MANIFEST_FORMAT, Manifest
+from etcdpilot.libs.snapshot.values import MANIFEST_FORMAT, V2_ENDING, Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import quoted
 
@@ -75,9 +76,11 @@ async def read_manifest(store: SnapshotStore, name: str) -> Manifest:
     return manifest
 
 
-async def keep_backup(store: SnapshotStore, manifest: Manifest, file: Path) -> bool:
-    """Store a verified snapshot, then its manifest. Returns False if the same backup already
-    exists.
+async def keep_backup(
+    store: SnapshotStore, manifest: Manifest, file: Path, v2: bytes = b""
+) -> bool:
+    """Store a verified snapshot and the export of the `v2` keys, then the manifest. Returns False
+    if the same backup already exists.
 
     `file` may be removed. An interruption leaves no backup, and the next try succeeds.
     """
@@ -85,6 +88,8 @@ async def keep_backup(store: SnapshotStore, manifest: Manifest, file: Path) -> b
         await store.put_file(manifest.snapshot_name, file)
     except AlreadyThere:
         await _require_same(store, manifest)
+    if v2 and not await store.list(manifest.manifest_name):  # else it belongs to that manifest
+        await store.replace(manifest.v2_name, v2)
     try:
         await store.put(manifest.manifest_name, manifest_bytes(manifest))
     except AlreadyThere:
@@ -100,7 +105,7 @@ async def mark_proved(store: SnapshotStore, manifest: Manifest) -> None:
 async def discard_backup(store: SnapshotStore, name: str) -> None:
     """Delete the backup with this name. Its manifest goes last, so that `finish_deletions` finds it
     after an interruption."""
-    for ending in (".db", ".state", ".json"):
+    for ending in (".db", ".state", V2_ENDING, ".json"):
         try:
             await store.delete(name + ending)
         except NotThere:
@@ -130,6 +135,11 @@ async def fetched(store: SnapshotStore, name: str, size: int = 0) -> AsyncIterat
 def manifest_path(snapshot: Path) -> Path:
     """Where the manifest of a snapshot file belongs."""
     return snapshot.with_name(_manifest_beside(snapshot.name))
+
+
+def v2_path(snapshot: Path) -> Path:
+    """Where the v2 keys of a snapshot file belong."""
+    return snapshot.with_name(snapshot.name.removesuffix(".db") + V2_ENDING)
 
 
 def manifest_bytes(manifest: Manifest) -> bytes:

@@ -25,6 +25,7 @@ from etcdpilot.libs.snapshot.values import (
 )
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 
 if TYPE_CHECKING:
@@ -44,17 +45,19 @@ async def compared_with(
 ) -> Verdict:
     """Add the comparison to the verdict about the file at `path`. `member` talks to one member.
 
-    A small database is compared by etcd's hash. Of a large one, a sample is compared, or with
-    `completely` every present key. The sample is enough for a snapshot that this member has just
-    sent with its SHA-256: the member would hash the same file again.
+    A small database is compared by etcd's hash, or key by key if its release has none. Of a large
+    one, a sample is compared, or with `completely` every present key. The sample is enough for a
+    snapshot that this member has just sent with its SHA-256: it would hash the same file again.
     """
     if not verdict.sound or verdict.snapshot is None:
         return verdict
     revision = verdict.snapshot.current_revision
     try:
-        if is_quick_to_hash(await member.maintenance.status(timeout=ANSWER_SECONDS)):
+        status = await member.maintenance.status(timeout=ANSWER_SECONDS)
+        is_small = is_quick_to_hash(status)
+        if is_small and not Capability.HASH_KEYS.is_missing_in(status.version):
             return await by_hash(member, verdict, path, revision, arrival)
-        if completely:
+        if completely or is_small:
             return judged(verdict, KeysCompared.PRESENT, await present_keys(member, path, revision))
         return judged(verdict, KeysCompared.SAMPLE, await sampled_keys(member, path))
     except ClusterFailed as error:

@@ -12,11 +12,12 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
 
-from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_path
+from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_path, v2_path
 from etcdpilot.backups.comparing import compared_with
 from etcdpilot.backups.directory import give_name
 from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
 from etcdpilot.backups.source import ANSWER_SECONDS
+from etcdpilot.backups.v2_keys import V2Exporter, no_v2_export
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.write_behind import WriteBehind
 from etcdpilot.files.writing import write_private
@@ -61,15 +62,17 @@ async def save_to_store(
     clock: Clock,
     *,
     scheduled: bool = False,
+    v2: V2Exporter = no_v2_export,
 ) -> Saved:
     """Take a snapshot from a member, verify it, and store it."""
     await store.require_usable()
     async with draft_in(store.drafts()) as draft:
         manifest, verdict = await _take(connection, member, cluster, draft, clock)
-        manifest = replace(manifest, scheduled=scheduled)
-        fresh = await keep_backup(store, manifest, draft.path)
+        export = await v2(manifest)
+        manifest = replace(manifest, scheduled=scheduled, v2=export.copy)
+        fresh = await keep_backup(store, manifest, draft.path, export.content)
     where = f"{store.url}/{manifest.snapshot_name}"
-    return Saved(manifest, where, verdict.notes, fresh, keys_compared=verdict.keys_compared)
+    return Saved(manifest, where, verdict.notes, fresh, export.warnings, verdict.keys_compared)
 
 
 async def save_to_file(
@@ -78,9 +81,11 @@ async def save_to_file(
     cluster: str,
     file: Path,
     clock: Clock,
+    *,
+    v2: V2Exporter = no_v2_export,
 ) -> Saved:
     """The same, to a file, with a manifest next to it. AlreadyThere if one of them exists."""
-    for path in (file, manifest_path(file)):
+    for path in (file, manifest_path(file), v2_path(file)):
         if path.exists():
             raise AlreadyThere(
                 f"{path} already exists.",
@@ -89,16 +94,21 @@ async def save_to_file(
             )
     async with draft_in(file.absolute().parent) as draft:
         manifest, verdict = await _take(connection, member, cluster, draft, clock)
+        export = await v2(manifest)
+        manifest = replace(manifest, v2=export.copy)
         try:
             await asyncio.to_thread(give_name, draft.path, file.absolute())
         except OSError as error:
             raise _not_written(file, error) from None
         try:
+            if export.content:
+                await asyncio.to_thread(write_private, v2_path(file), export.content)
             await asyncio.to_thread(write_private, manifest_path(file), manifest_bytes(manifest))
         except OSError as error:
-            file.unlink(missing_ok=True)  # otherwise, this name could not be used again
+            for path in (file, v2_path(file)):  # otherwise, this name could not be used again
+                path.unlink(missing_ok=True)
             raise _not_written(file, error) from None
-    return Saved(manifest, str(file), verdict.notes, keys_compared=verdict.keys_compared)
+    return Saved(manifest, str(file), verdict.notes, True, export.warnings, verdict.keys_compared)
 
 
 async def _take(

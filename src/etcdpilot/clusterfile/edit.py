@@ -213,6 +213,24 @@ def set_option(
     return _edited(text, new, wanted, file_name, folder)
 
 
+def remove_option(
+    text: str, name: str, *, file_name: str = "cluster.yaml", folder: str = "."
+) -> str:
+    """The file without this option of etcd, for the cluster and for every member."""
+    paths = [path for path in _option_paths(root_of(text)) if name in _options_at(text, path)]
+    # An empty block is no mapping, so it goes with its last option.
+    gone = [path if len(_options_at(text, path)) == 1 else (*path, name) for path in paths]
+
+    def wanted(value: Any) -> None:
+        for *owner, key in gone:
+            del _at_value(value, tuple(owner))[key]
+
+    new = text
+    for *owner, key in gone:
+        new = set_key(new, _at(root_of(new), tuple(owner)), str(key), None)
+    return _edited(text, new, wanted, file_name, folder)
+
+
 def set_backup(
     text: str,
     settings: Mapping[str, Setting],

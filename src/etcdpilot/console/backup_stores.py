@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.unpacking import BackupInput
     from etcdpilot.libs.snapshot.bbolt import BoltFile
+    from etcdpilot.libs.snapshot.values import Manifest
 
 
 def store_option(name: str, other: str) -> Callable[[Callback], Callback]:
@@ -106,6 +107,18 @@ class Finder:
             for note in () if quiet else found.notes:
                 click.echo(clean(f"{found.name}: {note}"), err=True)
             yield found
+
+    async def v2_export(self, word: str, manifest: Manifest | None) -> bytes:
+        """The v2 keys of that backup. SpecError if it has none, or if they are damaged."""
+        from etcdpilot.backups.v2_keys import stored_v2_export
+
+        if manifest is None or manifest.v2 is None:
+            raise SpecError(
+                f"{word} has no keys of the v2 API.",
+                why="They are not in etcd's snapshots. etcdpilot keeps them in a file beside its own backups, if the "
+                "cluster serves that API.",
+            )
+        return await stored_v2_export(manifest, Path(word) if is_path(word) else self.where.store)
 
 
 @contextmanager

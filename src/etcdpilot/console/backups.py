@@ -14,7 +14,7 @@ from etcdpilot.console.text import clean, columns, mark, printable, terminal_wid
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.differences import ChangeKind, KeyChange
 from etcdpilot.libs.snapshot.table_values import Tables
-from etcdpilot.libs.snapshot.values import KeysCompared, Manifest, Verdict
+from etcdpilot.libs.snapshot.values import V2_ENDING, KeysCompared, Manifest, V2Copy, Verdict
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.units import plural, size
 
@@ -50,7 +50,13 @@ def saved_text(saved: Saved) -> str:
         f"    from {clean(manifest.member)}, etcd {clean(manifest.etcd_version)}, in {manifest.duration.total_seconds():.2f} s",
         f"  verified: SHA-256, every page, {keys}",
     ]
+    lines += [f"  {v2_text(manifest.v2)}"] if manifest.v2 else []
     return "\n".join(lines + [f"! {clean(note)}" for note in saved.notes])
+
+
+def v2_text(copy: V2Copy) -> str:
+    hidden = "" if copy.has_hidden else ", without hidden ones"
+    return f"{plural(copy.keys, 'v2 key')} in the file *{V2_ENDING} beside the snapshot{hidden}"
 
 
 def saved_document(saved: Saved) -> dict[str, Any]:
@@ -146,6 +152,8 @@ def verdict_text(name: str, verdict: Verdict) -> str:
     head = f"{mark(verdict.sound)} {clean(name)}: {what}"
     if snapshot is not None:
         head += f"    revision {snapshot.current_revision}    hash {snapshot.hash_text}    {size(verdict.size)}"
+    if verdict.v2_keys is not None:
+        head += f"    {plural(verdict.v2_keys, 'v2 key')}"
     if verdict.keys_compared is not KeysCompared.NOT and verdict.sound:
         head += "    same keys as the cluster"
     lines = [f"    {clean(str(fault))}" for fault in verdict.faults] + [
@@ -162,7 +170,7 @@ def verdict_document(name: str, verdict: Verdict) -> dict[str, Any]:
         "intact": verdict.intact,
         "was_read": verdict.was_read,
         "faults": [{"kind": fault.kind.value, "what": fault.what} for fault in verdict.faults],
-        **fields_of(verdict, "notes", "size", "sha256"),
+        **fields_of(verdict, "notes", "size", "sha256", "v2_keys"),
         "revision": snapshot and snapshot.current_revision,
         "hash": snapshot and snapshot.hash,
         "records": snapshot and snapshot.records,
@@ -201,14 +209,17 @@ def snapshot_lines(database: BoltFile, wanted: Wanted, manifest: Manifest | None
         yield from _summary_lines(database, manifest)
 
 
-def snapshot_json(database: BoltFile, wanted: Wanted) -> Iterator[str]:
+def snapshot_json(
+    database: BoltFile, wanted: Wanted, manifest: Manifest | None = None
+) -> Iterator[str]:
     """One JSON document, but for keys one line each, because there may be a million."""
     if wanted.keys:
         yield from (line(_key_document(pair, wanted)) for pair in _pairs(database, wanted))
     elif wanted.sizes:
         yield json.dumps([_size_document(each) for each in _sizes(database, wanted)], indent=2)
     else:
-        yield json.dumps(_summary_document(database), indent=2, default=plain)
+        v2 = {"v2": manifest.v2.to_json()} if manifest and manifest.v2 else {}
+        yield json.dumps(_summary_document(database) | v2, indent=2, default=plain)
 
 
 def _pairs(database: BoltFile, wanted: Wanted) -> Iterator[KeyValue]:
@@ -276,6 +287,8 @@ def _summary_lines(database: BoltFile, manifest: Manifest | None) -> Iterator[st
     if manifest:
         when = f"{manifest.taken_at:%Y-%m-%d %H:%M:%S} UTC"
         yield clean(f"taken from {manifest.member} at {when}, etcd {manifest.etcd_version}")
+    if manifest and manifest.v2:
+        yield v2_text(manifest.v2)
     progress = tables.progress
     yield clean(
         f"cluster version {progress.cluster_version or '?'}    storage version {progress.storage_version or 'none'}"

@@ -12,6 +12,7 @@ from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.restore_steps import PrepareData
+from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
@@ -90,7 +91,40 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     lines += (clean(shown(each)) for each in programs or (others,))
     if restore is not None and (about_auth := auth_text(wanted, restore)):
         lines.append(shown(about_auth))
+    if restore is not None and (about_v2 := v2_text(wanted, restore)):
+        lines.append(shown(about_v2))
     return "\n".join(lines)
+
+
+def v2_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
+    source, file = restore.source, "v2-keys.jsonl"
+    if not (source.v2_keys or wanted.serves_v2):
+        return Remedy()
+
+    def importing(path: str) -> Command:
+        if wanted.serves_v2:
+            return Command("kv import {} --api v2", path)
+        return Command("kv import {} --only-missing --leases", path)
+
+    verb = "write back" if wanted.serves_v2 else "copy to v3"
+    ways: list[Advice | Command] = []
+    if source.v2_keys:
+        ways += [
+            f"To {verb} the {plural(source.v2_keys, 'v2 key')} of the backup:",
+            Command("kv export --api v2 --backup {} > {}", source.name, file),
+            importing(file),
+        ]
+    if restore.v2_before:
+        ways += [
+            f"{'Or, to' if ways else 'To'} {verb} those that the cluster had until now:",
+            importing(restore.v2_before),
+        ]
+    ways = ways or [
+        "No member showed any. If the newest backup has some, this writes them back:",
+        Command("kv export --api v2 --backup latest > {}", file),
+        importing(file),
+    ]
+    return Remedy("! The restored cluster has no keys of the v2 API.", *ways)
 
 
 def auth_text(wanted: ClusterSpec, restore: Restore) -> Remedy:

@@ -187,8 +187,12 @@ def v2_api(evidence: ClusterEvidence) -> Iterator[Finding]:
         Severity.WARNING,
         listed(tuple(serving)),
         f"The v2 API is on{', but lists no keys' if is_empty else keys}.",
-        "No backup contains its keys. etcd 3.6 does not have it, and does not start on data that was written through it.",
-        "Move clients that still use it to the v3 API before the upgrade to 3.6.",
+        "Its keys are not in etcd's snapshots. etcd 3.6 does not have this API, and does not start with its data.",
+        Remedy(
+            "Before the upgrade to 3.6, copy the keys to v3, and change their clients to the v3 API:",
+            Command("kv export --api v2 > v2-keys.jsonl"),
+            Command("kv import v2-keys.jsonl --only-missing --leases"),
+        ),
     )
 
 

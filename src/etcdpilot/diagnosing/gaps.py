@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.peer_urls import unconfirmed_peer_urls
 from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
@@ -25,8 +26,10 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     yield from missing("the HTTP gateway", answering, "gateway")
     yield from missing("the v2 API", answering, "v2")
     yield from unconfirmed_peer_urls(evidence)
-    if any(not each.db_size_in_use for each in statuses_of(evidence).values()):
-        yield "free space in the databases, and whether members lag: etcd before 3.4 does not report it"
+    if lack := lacks(evidence, Capability.REPORT_PROGRESS):
+        yield f"free space in the databases, and whether members lag: {lack}"
+    if len(answering) > 1 and (lack := lacks(evidence, Capability.HASH_KEYS)):
+        yield f"whether all members hold the same old revisions: {lack}"
     for host in evidence.hosts:
         if isinstance(host.observed, Unknown):
             yield f"the host of {host.name}: {host.observed.why}"
@@ -45,6 +48,12 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
         yield from deep_gaps(evidence)
 
 
+def lacks(evidence: ClusterEvidence, capability: Capability) -> str:
+    """The reason if a member runs a release without it; otherwise empty."""
+    releases = (each.version for each in statuses_of(evidence).values())
+    return capability.lack if any(map(capability.is_missing_in, releases)) else ""
+
+
 def other_hosts(evidence: ClusterEvidence) -> Iterator[Advice]:
     seen = {each.name for each in evidence.installed}
     others = tuple(x.name for x in evidence.members if x.entry and x.entry.name not in seen)
@@ -59,7 +68,8 @@ def deep_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     elif isinstance(contents, Unknown):
         yield f"the keys{'' if write else ', and a write'}: {contents.why}"
     elif contents.value.leases is None:
-        yield "the leases: this user may not list them"
+        lack = lacks(evidence, Capability.LIST_LEASES)
+        yield f"the leases: {lack or 'this user may not list them'}"
     if write is not None and not write.checked:
         yield "a write: " + write.why
 

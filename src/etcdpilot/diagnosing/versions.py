@@ -18,8 +18,8 @@ from etcdpilot.model.etcd.releases import (
     ENDED,
     KNOWN_BAD,
     NEWEST_KNOWN,
-    OLDEST_LINE,
     OLDEST_MAINTAINED,
+    OLDEST_TO_UPGRADE,
     RECOMMENDED,
     flaws_of,
     lines_up_to,
@@ -105,14 +105,9 @@ def way_to_maintained(version: Version, evidence: ClusterEvidence) -> Advice:
             "release, and skip none."
         )
     first = upgrade_first(evidence)
-    if first is None or version.line >= OLDEST_LINE:
-        return Remedy("Upgrade:", *(upgrade_command(each, evidence) for each in lines))
-    later = lines_up_to(Version(*OLDEST_LINE, 0), OLDEST_MAINTAINED)
-    return Remedy(
-        "Upgrade one minor release at a time:",
-        *first.upgrade(),
-        *(upgrade_command(each, evidence) for each in later),
-    )
+    by_hand = first.upgrade()[:-1] if first and version.line < OLDEST_TO_UPGRADE else ()
+    through = f", through {listed(lines[:-1])}" if len(lines) > 1 else ""
+    return Remedy(*by_hand, f"Upgrade{through}:", upgrade_command(lines[-1], evidence))
 
 
 def unknown(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -44,6 +44,7 @@ class HttpSession:
     """One request after the other, on one connection for as long as the server keeps it open."""
 
     def __init__(self, endpoint: Endpoint, context: ssl.SSLContext | None) -> None:
+        self.headers: list[str] = []  # further lines for every request
         self.endpoint, self._context = endpoint, context
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
@@ -68,6 +69,7 @@ class HttpSession:
         reader, writer = self._streams = self._streams or await self._connect()
         content = body.encode()
         lines = [f"{method} {path} HTTP/1.1", f"Host: {self.endpoint.address}", "Accept: */*"]
+        lines += self.headers
         lines += [f"Content-Type: {kind}", f"Content-Length: {len(content)}"] if body else []
         is_reusable = False
         try:

@@ -41,17 +41,18 @@ async def put_v2(connection: ClusterConnection, key: str, value: str) -> bool:
 async def v2_store_of(connection: ClusterConnection) -> V2Store | None:
     """What the members show of the v2 API. It is served if one of them serves it. None if no member
     answers over HTTP."""
-
-    async def ask(endpoint: Endpoint) -> V2Store | None:
-        try:
-            with session_with(endpoint, connection) as session:
-                async with asyncio.timeout(ASK_SECONDS):
-                    return await v2_store_at(session)
-        except (OSError, ValueError):
-            return None
-
-    answers = await asyncio.gather(*map(ask, connection.endpoints.values()))
+    answers = await asyncio.gather(*(v2_answer(connection, name) for name in connection.endpoints))
     return next((each for each in V2Store if each in answers), None)
+
+
+async def v2_answer(connection: ClusterConnection, member: str) -> V2Store | str:
+    """What this member shows of the v2 API, or why it does not tell."""
+    try:
+        with session_with(connection.endpoints[member], connection) as session:
+            async with asyncio.timeout(ASK_SECONDS):
+                return await v2_store_at(session)
+    except (OSError, ValueError) as error:
+        return str(error) or "no answer in time"
 
 
 async def v2_store_at(session: HttpSession) -> V2Store:

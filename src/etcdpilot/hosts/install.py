@@ -13,9 +13,15 @@ import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
+from etcdpilot.hosts.programs import OF_ROOT
 from etcdpilot.hosts.write import GO_TO, KEEP
 from etcdpilot.releases.local_binaries import ARCHITECTURES, PROGRAMS
+
+if TYPE_CHECKING:
+    from etcdpilot.hosts.interface import Binaries
+    from etcdpilot.hosts.shell import Shell
 
 SEND = b"send\n"
 PIECE = 1 << 18
@@ -133,6 +139,48 @@ for program in "$1"/etcd "$1"/etcdctl "$1"/etcdutl; do
 done
 """
 )
+
+
+# $1 the directory of the programs that a member runs, $2 the folder of this version. Copies them as
+# RECEIVE would, and prints their manifest.
+COPY_OWN = (
+    OF_ROOT
+    + GO_TO
+    + r"""
+set -eu
+umask 022
+of_root "$1/etcd"
+of_root "$1/etcdctl"
+mkdir -p -- "$(dirname -- "$2")"
+rm -rf -- "$2.new"
+mkdir -- "$2.new"
+go_into_own "$2.new"
+cp -L -- "$1/etcd" "$1/etcdctl" .
+chmod 0755 etcd etcdctl
+sync -- etcd etcdctl
+sha256sum etcd etcdctl
+"""
+)
+ARE_OWN = (
+    OF_ROOT + 'of_root "$1/etcd" 2>/dev/null && of_root "$1/etcdctl" 2>/dev/null && echo yes; true'
+)
+
+
+async def can_install_own(shell: Shell, directory: str) -> bool:
+    """Whether the host has etcd and etcdctl there, and only root can change them."""
+    return bool(await shell.run("looking for etcdctl", ARE_OWN, directory, changes=False))
+
+
+async def install_own(shell: Shell, binaries: Binaries) -> None:
+    """Install programs that the host already has, in `binaries.directory`."""
+    doing, folder = (
+        f"installing etcd {binaries.version}",
+        f"{binaries.library}/etcd-{binaries.version}",
+    )
+    copied = (await shell.run(doing, COPY_OWN, binaries.directory, folder)).decode().strip()
+    await shell.run(
+        doing, FINISH, folder, binaries.bin, copied, binaries.version, "etcd", "etcdctl"
+    )
 
 
 def programs(directory: str) -> list[Path]:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.errors import Compacted, Denied
+from etcdpilot.etcd.errors import Compacted, Denied, Unsupported
 from etcdpilot.etcd.keys import END_OF_KEYS
 from etcdpilot.libs.kubernetes.damage import DamagedObject, DamageSearch, can_be_decoded
 from etcdpilot.libs.prefixes import PrefixTree
@@ -111,10 +111,10 @@ async def kept_records(client: CoreClient, page: tuple[KeyValue, ...], oldest: i
 
 
 async def lease_ids(client: CoreClient) -> set[int] | None:
-    """None if this user may not list them."""
+    """None if this user may not list them, or this release cannot."""
     try:
         return set(await client.leases.list(timeout=SECONDS))
-    except Denied:
+    except (Denied, Unsupported):
         return None
 
 

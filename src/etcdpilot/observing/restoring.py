@@ -84,6 +84,7 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
         bump=bump,
         auth=stored_auth(tables),
         auth_was_enabled=tables.auth_enabled,
+        v2_keys=terms.manifest.v2.keys if terms.manifest and terms.manifest.v2 else 0,
     )
 
 

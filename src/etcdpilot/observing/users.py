@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.errors import Denied, Rejected, Unsupported
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import Permission
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.users import (
@@ -39,7 +40,7 @@ async def look_at_users(
     try:
         async with asyncio.timeout(2 * DECIDING_SECONDS):
             enabled, names, roles = await asyncio.gather(
-                is_enabled(client), client.users(), client.roles()
+                is_enabled(connection), client.users(), client.roles()
             )
             of_users = await asyncio.gather(*map(client.roles_of, names))
             of_roles = await asyncio.gather(*map(client.permissions_of, roles))
@@ -83,7 +84,7 @@ async def ask_whether_enabled(connection: ClusterConnection) -> bool | None:
         return None
     try:
         async with asyncio.timeout(DECIDING_SECONDS):
-            return await is_enabled(connection.client().auth)
+            return await is_enabled(connection)
     except Denied:
         return True
     except (ClusterFailed, TimeoutError):
@@ -107,11 +108,25 @@ async def with_other_passwords(
     return tuple(refused)
 
 
-async def is_enabled(client: Auth) -> bool:
+async def is_enabled(connection: ClusterConnection) -> bool:
+    client = connection.client()
     try:
-        return (await client.status()).enabled
+        return (await client.auth.status()).enabled
     except Unsupported:  # before etcd 3.5
-        return await refuses_wrong_password(client)
+        if not await refuses_wrong_password(client.auth):
+            return False
+    if not Capability.TELL_AUTH_AT_LOGIN.is_missing_in((await client.maintenance.status()).version):
+        return True
+    return await needs_login(connection)
+
+
+async def needs_login(connection: ClusterConnection) -> bool:
+    """For etcd 3.1, which takes no user from a certificate."""
+    try:
+        await connection.client().auth.users()
+    except Denied:
+        return True
+    return bool(connection.accepted_password)
 
 
 async def refuses_wrong_password(client: Auth) -> bool:

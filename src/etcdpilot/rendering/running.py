@@ -28,6 +28,15 @@ def running_options(process: Process) -> dict[str, str]:
         options = environment_options(dict(process.environment)) | flag_options(process.arguments)
     if process.directory and "data-dir" in options:
         options["data-dir"] = posixpath.join(process.directory, options["data-dir"])
+    return with_present_names(options)
+
+
+def with_present_names(options: dict[str, str]) -> dict[str, str]:
+    """Before 3.4, `ca-file` named the trusted CA, and also demanded certificates."""
+    for side in ("", "peer-"):
+        if path := options.pop(f"{side}ca-file", ""):
+            options.setdefault(f"{side}trusted-ca-file", path)
+            options[f"{side}client-cert-auth"] = "true"
     return options
 
 

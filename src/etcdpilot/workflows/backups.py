@@ -13,11 +13,12 @@ from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.spec.backups import LastBackup
-from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.restoring import V2_IS_MISSING, V2_IS_NOT_SAVED
+from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
+from etcdpilot.model.state.restoring import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.last_backup import forget_backup, note_backup
 from etcdpilot.state.schedules import note_scheduled_run
@@ -67,6 +68,7 @@ async def save(
     The cluster file's `keep` applies only to `scheduled` ones."""
     from etcdpilot.backups.saving import save_to_file, save_to_store
     from etcdpilot.backups.source import choose_source
+    from etcdpilot.backups.v2_keys import v2_exporter
     from etcdpilot.model.errors import Busy
     from etcdpilot.workflows.opening import keep_assumed
     from etcdpilot.workflows.take_over import keep_state_copy
@@ -76,14 +78,13 @@ async def save(
     # The first records of an adopted cluster. A restore needs them when no member runs.
     with suppress(Busy):
         keep_assumed(context, "backup save")
+    v2 = v2_exporter(connection, context.wanted, context.hosts)
     if isinstance(place, Path):
-        saved = await save_to_file(connection, source, cluster, place, context.clock)
-        return await with_warnings(saved, context)
+        return await save_to_file(connection, source, cluster, place, context.clock, v2=v2)
     saved = await save_to_store(
-        connection, source, cluster, place, context.clock, scheduled=scheduled
+        connection, source, cluster, place, context.clock, scheduled=scheduled, v2=v2
     )
     note = await keep_state_copy(context.wanted, context.state.root, place, saved.manifest)
-    saved = await with_warnings(saved, context)
     return replace(saved, notes=(*saved.notes, note)) if note else saved
 
 
@@ -95,7 +96,7 @@ async def with_warnings(saved: Saved, context: ClusterContext) -> Saved:
 
 
 async def v2_left_out(context: ClusterContext) -> tuple[str, ...]:
-    """The warning for every backup of a cluster that serves the v2 API. The members are asked,
+    """The warning for backups that members take, which are only snapshots. The members are asked,
     because they may run with other options than those in a cluster file."""
     from etcdpilot.etcd.v2_api import v2_store_of
 
@@ -103,7 +104,7 @@ async def v2_left_out(context: ClusterContext) -> tuple[str, ...]:
         case V2Store.OFF:
             return ()
         case V2Store.HAS_KEYS:
-            return (f"{V2_IS_MISSING} This cluster has v2 keys. Back them up separately.",)
+            return (f"{V2_IS_MISSING} This cluster has v2 keys. {V2_ELSEWHERE}",)
         case V2Store.EMPTY | V2Store.NOT_LISTED:
             return (V2_IS_NOT_SAVED,)
         case None:
@@ -213,6 +214,8 @@ async def etcd_of(wanted: ClusterSpec | None) -> str | None:
 
     if platform.system() != "Linux":
         return None  # the binaries of the hosts do not run here
+    if wanted.version.line < OLDEST_LINE and isinstance(wanted.source, Automatic):
+        return None  # most of these releases cannot be downloaded and verified
     return str(await provide(wanted.source, str(wanted.version), HERE) / "etcd")
 
 

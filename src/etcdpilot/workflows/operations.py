@@ -50,15 +50,18 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
 
 
 async def check_before_edit(context: ClusterContext, agreed: Plan, before: ClusterSpec) -> None:
-    """The checks of steps whose cure is a change of options, which needs the cluster file as it was
+    """The checks of steps whose cure is another change, which needs the cluster file as it was
     `before`."""
+    from etcdpilot.applying.next_release import require_safe_leases
     from etcdpilot.applying.v2_data import require_no_v2_data
     from etcdpilot.model.etcd.v2_api import REMOVED
-    from etcdpilot.model.steps.release_steps import CheckStoredMembership
+    from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
 
     if before.version is None or before.version.line >= REMOVED:
         return  # the step says how to set the file back
     for each in agreed.steps:
+        if isinstance(each.step, CheckOldRelease) and agreed.start.quorum.holds:
+            await require_safe_leases(each.step, context.wanted, context.connection)
         for name in each.step.members if isinstance(each.step, CheckStoredMembership) else ():
             if agreed.start.state_of(name) is MemberState.VOTING:
                 await require_no_v2_data(name, context.wanted, context.hosts, context.clock)

@@ -10,9 +10,7 @@ from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.etcd.space import NEARLY_FULL
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
 from etcdpilot.model.steps.space_steps import DefragmentMember
-from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.members import ask
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
@@ -48,18 +46,7 @@ async def make_room(
     """The plan that repairs a cluster that is read-only because its database is full."""
     observe = look if prove else looking.look  # otherwise only the alarm counts, not the quota
     inputs = await observe(context, remember_identity(context.identity))
-    plan = nospace_plan(inputs, keep, up_to, prove=prove)
-    return plan if context.wanted.has_hosts else await with_v2_warning(plan, context)
-
-
-async def with_v2_warning(plan: Plan, context: ClusterContext) -> Plan:
-    """Without access to the hosts, the planner does not know the options of the members."""
-    from etcdpilot.workflows.backups import v2_left_out
-
-    if not any(isinstance(each.step, SaveSnapshot) for each in plan.steps):
-        return plan
-    others = (each for each in plan.warnings if each != V2_IS_NOT_SAVED)
-    return replace(plan, warnings=(*others, *await v2_left_out(context)))
+    return nospace_plan(inputs, keep, up_to, prove=prove)
 
 
 async def still_nearly_full(context: ClusterContext) -> LeftUnhealthy | None:

@@ -14,9 +14,7 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.etcd.client import CoreClient
-from etcdpilot.features.keys.changing import Imported, KeyImport
-from etcdpilot.features.keys.export_lines import (
+from etcdpilot.backups.export_lines import (
     End,
     Head,
     LeaseLine,
@@ -25,6 +23,8 @@ from etcdpilot.features.keys.export_lines import (
     read_line,
     write_line,
 )
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.features.keys.changing import Imported, KeyImport
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.testing.local_cluster import LocalCluster
 from tests.extent import LONG

@@ -6,6 +6,7 @@ import re
 from functools import cache
 
 from etcdpilot.etcd import etcd_pb2 as pb
+from etcdpilot.model.etcd.capabilities import Capability
 from tests.simulation.world import raft
 from tests.simulation.world.auth_api import AuthApi
 from tests.simulation.world.calls import refusal
@@ -19,6 +20,13 @@ COMPARISONS = (operator.eq, operator.gt, operator.lt, operator.ne)
 NO_KEY = Key(b"", 0, 0, 0, b"", 0)
 
 
+SINCE = {
+    "move_leader": Capability.MOVE_LEADER,
+    "hash_kv": Capability.HASH_KEYS,
+    "lease_leases": Capability.LIST_LEASES,
+}
+
+
 @cache
 def handler_name(method_name):
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", method_name.partition("/")[2]).lower()
@@ -29,6 +37,8 @@ class EtcdApi(AuthApi):
         name = handler_name(method.name)
         if not hasattr(self, name):
             raise NotSimulated(method.name)
+        if name in SINCE and self.process.line < SINCE[name].since:
+            raise refusal("UNIMPLEMENTED", f"unknown method {method.name.partition('/')[2]}", "")
         is_local = name == "status" or getattr(request, "serializable", False)
         if self.is_learner and not is_local:
             raise refusal("UNAVAILABLE", "rpc not supported for learner")
@@ -190,6 +200,8 @@ class EtcdApi(AuthApi):
             "raft_term": store.term,
             "is_learner": self.is_learner,
         }
+        if process.line < Capability.REPORT_PROGRESS.since:
+            fields |= {"db_size_in_use": 0, "raft_applied_index": 0}
         if process.line >= (3, 6):
             fields["storage_version"] = "{}.{}.0".format(*store.line)
             fields["db_size_quota"] = int(process.options.get("quota-backend-bytes", DEFAULT_QUOTA))

@@ -119,8 +119,10 @@ class Socket:
             quota = self.listener.process.options.get("quota-backend-bytes", DEFAULT_QUOTA)
             return f"HTTP/1.0 200 OK\r\n\r\netcd_server_quota_backend_bytes {quota}\n".encode()
         if request.startswith(b"GET /version"):
-            release = self.listener.process.version
-            return f'HTTP/1.0 200 OK\r\n\r\n{{"etcdserver": "{release}"}}'.encode()
+            process = self.listener.process
+            cluster = "{}.{}.0".format(*process.store.line) if process.data else "not_decided"
+            fields = f'"etcdserver": "{process.version}", "etcdcluster": "{cluster}"'
+            return f"HTTP/1.0 200 OK\r\n\r\n{{{fields}}}".encode()
         if request.startswith(b"POST /v3"):  # an answer that shows nothing of authentication
             return (
                 b'HTTP/1.0 504 Gateway Timeout\r\n\r\n{"message": "etcdserver: request timed out"}'

@@ -59,7 +59,7 @@ async def show_snapshot(finder: Finder, name: str, wanted: views.Wanted, *, as_j
     async with finder.snapshot(name) as snapshot:
         with opened_snapshot(snapshot) as database:
             lines = (
-                views.snapshot_json(database, wanted)
+                views.snapshot_json(database, wanted, snapshot.manifest)
                 if as_json
                 else views.snapshot_lines(database, wanted, snapshot.manifest)
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from dataclasses import replace
 
 import click
 
@@ -14,7 +15,7 @@ from etcdpilot.console.backup_stores import Finder, is_path, with_store
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
-from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Verdict
+from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Manifest, Verdict
 from etcdpilot.model.errors import SpecError
 
 
@@ -80,16 +81,29 @@ async def verify_one(finder: Finder, name: str, expected: Expected, *, live: boo
                 options = ExternalCluster()
                 chosen = choose_cluster(finder.file, finder.state, options)
                 async with opened(chosen, options) as context:
-                    return await judge_against_cluster(snapshot, context.connection, expected)
-            verdict = await judge(snapshot, expected)
+                    verdict = await judge_against_cluster(snapshot, context.connection, expected)
+            else:
+                verdict = await judge(snapshot, expected)
     except NoSnapshot as error:
         advice = " ".join(shown(error.advice).split())
         was_read = error.fault.kind is not FaultKind.NOT_A_SNAPSHOT
         return Verdict((error.fault,), notes=(advice,) if advice else (), was_read=was_read)
-    if snapshot.manifest is not None and not is_path(name):
+    if snapshot.manifest is not None and not is_path(name) and not live:
         where = finder.where
         record_verdict(where.chosen.state, where.store, snapshot.manifest, sound=verdict.sound)
-    return verdict
+    return await with_v2_keys(verdict, finder, name, snapshot.manifest)
+
+
+async def with_v2_keys(
+    verdict: Verdict, finder: Finder, name: str, manifest: Manifest | None
+) -> Verdict:
+    if manifest is None or manifest.v2 is None:
+        return verdict
+    try:
+        await finder.v2_export(name, manifest)
+    except SpecError as error:
+        return replace(verdict, faults=(*verdict.faults, Fault(FaultKind.V2_KEYS, error.what)))
+    return replace(verdict, v2_keys=manifest.v2.keys)
 
 
 def parse_cluster_id(text: str | None) -> int | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from etcdpilot.features.keys.export_lines import End, Head, Line, Pair
+from etcdpilot.backups.export_lines import End, Head, Line, Pair
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, live_keys, read_revisions
 from etcdpilot.model.errors import SpecError

@@ -6,12 +6,13 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 
+from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, V2Directory
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import EtcdError, NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Get, If, Put
-from etcdpilot.features.keys.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import Header, Lease, RangeResult
+from etcdpilot.model.etcd.v2_api import V2Logins
 
 # etcd's own limits are 128 operations a transaction and 1.5 MiB a request, unless its options say
 # otherwise.
@@ -52,6 +53,7 @@ class Imported:
     leaseless: int = 0
     expected: int = 0
     size: int = 0
+    v2_users: tuple[str, ...] = ()  # that the export names
 
     @property
     def keys(self) -> int:
@@ -107,8 +109,10 @@ class KeyImport:
                     self.done.expected += keys
                 case LeaseLine():
                     await self._grant(line)
-                case End():
-                    pass  # another export may follow
+                case End() | V2Directory():
+                    pass  # another export may follow, and v3 has no directories
+                case V2Logins():
+                    self.done.v2_users += tuple(name for name, _ in line.users)
                 case Pair():
                     if chunk and (
                         len(chunk) >= self._operations
@@ -209,7 +213,7 @@ class KeyImport:
         return Refused(
             f"The value of {pair.key[:200]!r} is too large for this etcd: {len(pair.value)} bytes.",
             why=no.text,
-            remedy=f"Set a larger max-request-bytes for the members, then import with {self.again}.",
+            remedy=f"Set a larger max-request-bytes for the members, then import with {' '.join(self.again)}.",
         )
 
     def _put(self, pair: Pair) -> Put:

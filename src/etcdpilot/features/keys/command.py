@@ -366,7 +366,7 @@ def standard_input() -> bytes:
 
 
 def lease_id(text: str | None) -> int:
-    from etcdpilot.features.keys.export_lines import read_lease
+    from etcdpilot.backups.export_lines import read_lease
 
     try:
         return read_lease(text or "0")

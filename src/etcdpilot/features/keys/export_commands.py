@@ -5,24 +5,31 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.completion import complete_backups
+from etcdpilot.console.selecting import Callback
+from etcdpilot.console.text import clean
 from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
-    from etcdpilot.features.keys.export_lines import Line
+    from etcdpilot.backups.export_lines import Line
+
+
+def api_option(text: str) -> Callable[[Callback], Callback]:
+    return click.option("--api", type=click.Choice(("v2", "v3")), default="v3", help=text)
 
 
 @click.command()
 @of_cluster
+@api_option("With v2, read the keys of etcd's old API. Import them to copy them to v3.")
 @click.argument("names", metavar="[PREFIX]", nargs=-1, type=click.UNPROCESSED)
 @click.option("--revision", default=0, type=click.IntRange(0), help="Read at this older revision.")
 @click.option(
@@ -33,12 +40,23 @@ if TYPE_CHECKING:
     shell_complete=complete_backups,
 )
 def export(
-    where: KeyCluster, output: str, names: tuple[str, ...], revision: int, backup: str | None
+    where: KeyCluster,
+    output: str,
+    names: tuple[str, ...],
+    revision: int,
+    backup: str | None,
+    api: str,
 ) -> None:
     """Print keys as JSON lines: etcdpilot kv export /app > FILE. The output contains secrets:
     protect it like a backup."""
     prefix = only(names, "export", optional=True)
-    if backup is None:
+    if api == "v2":
+        if revision:
+            raise click.UsageError("The v2 API keeps no older revisions. Leave out --revision.")
+        from etcdpilot.features.keys.v2_keys import v2_lines
+
+        asyncio.run(print_export(v2_lines(where, prefix, backup)))
+    elif backup is None:
         asyncio.run(export_cluster(where, prefix, revision))
     else:
         asyncio.run(export_backup(where, backup, prefix, revision))
@@ -62,7 +80,7 @@ async def export_backup(where: KeyCluster, name: str, prefix: bytes, revision: i
 
 
 async def print_export(lines: AsyncIterator[Line]) -> None:
-    from etcdpilot.features.keys.export_lines import Head, Pair, write_line
+    from etcdpilot.backups.export_lines import Head, Pair, write_line
     from etcdpilot.features.keys.views import Counter
 
     counter, keys, expected, amount = Counter(), 0, 0, 0
@@ -85,19 +103,40 @@ async def print_export(lines: AsyncIterator[Line]) -> None:
 @click.argument("source", metavar="FILE|-", type=click.Path(dir_okay=False, allow_dash=True))
 @click.option("--resume", is_flag=True, help="Write only keys that are missing or differ.")
 @click.option("--only-missing", is_flag=True, help="Keep the value of every key that exists.")
-@click.option("--leases", is_flag=True, help="Grant new leases for keys that had one.")
+@click.option(
+    "--leases", is_flag=True, help="Grant new leases for keys that had one, or a TTL of v2."
+)
+@api_option("With v2, write the keys to etcd's old API, with their directories and TTLs.")
 def import_(
-    where: KeyCluster, output: str, source: str, resume: bool, only_missing: bool, leases: bool
+    where: KeyCluster,
+    output: str,
+    source: str,
+    resume: bool,
+    only_missing: bool,
+    leases: bool,
+    api: str,
 ) -> None:
     """Write the keys of an export, or of several that were joined. To bring back deleted keys, use
     --only-missing. Without it, all keys get their old values again, even if they were changed
     later. After an interruption, run the same command again with --resume."""
     quiet = output == "json"
-    done = asyncio.run(
-        write_import(
-            where, source, resume=resume, only_missing=only_missing, leases=leases, quiet=quiet
+    if api == "v2":
+        from etcdpilot.features.keys.v2_keys import import_to_v2
+
+        done = asyncio.run(import_to_v2(where, source, only_missing=only_missing))
+    else:
+        done = asyncio.run(
+            write_import(
+                where, source, resume=resume, only_missing=only_missing, leases=leases, quiet=quiet
+            )
         )
-    )
+    if done.v2_users:
+        names = clean(", ".join(done.v2_users))
+        click.echo(
+            f"! The users of the v2 API were not imported, because etcd shows no passwords: {names}. "
+            "The export lists their roles.",
+            err=True,
+        )
     if output == "json":
         click.echo(
             document.dump(
@@ -111,7 +150,7 @@ def import_(
     )
     if done.leaseless:
         click.echo(
-            f"! {done.leaseless} keys had a lease, and now have none. --leases grants new ones.",
+            f"! {done.leaseless} keys had a lease or a TTL, and now have none. --leases grants new ones.",
             err=True,
         )
 
@@ -150,7 +189,7 @@ async def write_import(
     if exports.gap:
         raise SpecError(
             exports.gap,
-            remedy=f"These keys were imported. Export again, then import with {work.again}.",
+            remedy=f"These keys were imported. Export again, then import with {' '.join(work.again)}.",
         )
     return done
 

@@ -12,7 +12,7 @@ from itertools import islice
 from pathlib import Path
 from typing import BinaryIO
 
-from etcdpilot.features.keys.export_lines import End, Head, Line, Pair, read_line
+from etcdpilot.backups.export_lines import End, Head, Line, Pair, read_line
 from etcdpilot.files.reading import opened, read_lines
 from etcdpilot.files.writing import writing
 from etcdpilot.model.errors import SpecError

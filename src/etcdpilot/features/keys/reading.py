@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING
 
+from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.etcd.errors import Compacted
-from etcdpilot.features.keys.export_lines import End, Head, LeaseLine, Line, Pair
 from etcdpilot.features.keys.tree import Branch, parts_of
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass

@@ -57,6 +57,29 @@ class KeysHash:
         return (self.revision, self.compact_revision) == (other.revision, other.compact_revision)
 
 
+@dataclass(frozen=True, slots=True)
+class V2Copy:
+    """The export of the v2 store that is kept beside a snapshot, which has none of its keys.
+
+    `has_hidden`: with the keys that begin with `_`. `is_current`: its member had a quorum.
+    """
+
+    keys: int
+    size: int
+    sha256: str
+    has_hidden: bool
+    is_current: bool
+
+    def to_json(self) -> dict[str, Any]:
+        return {name: getattr(self, name) for name in self.__match_args__}
+
+    @classmethod
+    def from_json(cls, fields: Any) -> V2Copy:
+        flags = (fields["has_hidden"] is True, fields["is_current"] is True)
+        return cls(_whole(fields["keys"]), _whole(fields["size"]), _text(fields["sha256"]), *flags)
+
+
+V2_ENDING = ".v2.jsonl"
 UNUSED = (("encryption", None), ("change_log", None))  # in every manifest
 
 
@@ -82,6 +105,7 @@ class Manifest:
     proved_at: datetime | None = None  # when a drill last restored it
     scheduled: bool = False  # taken by a timer or cron, so that `keep` may delete it
     more: Mapping[str, Any] = field(default_factory=dict)
+    v2: V2Copy | None = None  # if the cluster served the v2 API
 
     @property
     def name(self) -> str:
@@ -104,6 +128,10 @@ class Manifest:
     def state_name(self) -> str:
         """The encrypted copy of the state directory, if there is one."""
         return f"{self.name}.state"
+
+    @property
+    def v2_name(self) -> str:
+        return self.name + V2_ENDING
 
     @property
     def is_collected(self) -> bool:
@@ -137,6 +165,7 @@ class Manifest:
             "sha256": self.sha256,
             "proved_at": self.proved_at and self.proved_at.astimezone(UTC).isoformat(),
             "scheduled": self.scheduled,
+            **({"v2": self.v2.to_json()} if self.v2 else {}),
         }
 
     @classmethod
@@ -178,6 +207,7 @@ class Manifest:
             proved_at=proved and moment(proved),
             # earlier releases do not say it; their `keep` applied to every backup
             scheduled=bool(fields.pop("scheduled", True)),
+            v2=V2Copy.from_json(fields.pop("v2")) if "v2" in fields else None,
             more={name: value for name, value in fields.items() if (name, value) not in UNUSED},
         )
 
@@ -197,6 +227,7 @@ class FaultKind(Enum):
     WRONG_CLUSTER = "wrong cluster"
     OLDER = "older"  # its revision is below what was asked for
     KEYS_DIFFER = "keys differ"  # its keys are not those of the cluster at that revision
+    V2_KEYS = "v2 keys"  # their file beside the snapshot is missing or was changed
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,6 +274,9 @@ class Verdict:
     notes: tuple[str, ...] = ()  # what could not be compared, and why
     keys_compared: KeysCompared = KeysCompared.NOT
     was_read: bool = True  # False: it is missing, or of an unknown format, and so may be intact
+    v2_keys: int | None = (
+        None  # in the file beside it, if its manifest names one and that is intact
+    )
 
     @property
     def sound(self) -> bool:

@@ -165,8 +165,8 @@ PROMISES: dict[str, Explanation] = {
         "the list of members.",
         "etcd 3.6 does not start on data of the v2 API. After an upgrade from an old 3.5, members that were removed can "
         "come back.",
-        "Upgrade to the newest 3.5 first. The message names this release. Delete the keys of the v2 API, then switch "
-        "`enable-v2` off.",
+        "Upgrade to the newest 3.5 first. The message names this release. Copy the keys of the v2 API to v3, then "
+        "upgrade with --drop-v2.",
     ),
     "I21": Explanation(
         "Members restart only for options that need it",

@@ -493,7 +493,7 @@ DIAGNOSES: dict[str, Explanation] = {
     "VER-004": Explanation(
         "The v2 API is on",
         "The member answers at /v2/keys. It runs with `enable-v2`, or with etcd before 3.4, where that is the default.",
-        "No backup contains its keys. etcd 3.6 does not have this API, and does not start on data that was written through it.",
+        "Its keys are not in etcd's snapshots. etcd 3.6 does not have this API, and does not start with its data.",
         "Move the programs that use it to the v3 API before the upgrade to 3.6.",
     ),
     "VER-005": Explanation(

@@ -1,14 +1,15 @@
-"""Every option of an etcd server, 3.4 to 3.7: the one place that knows which release has which, and
+"""Every option of an etcd server, 3.1 to 3.7: the one place that knows which release has which, and
 of what type.
 
 Facts taken from the flag definitions in etcd's source (`embed/config.go`, `etcdmain/config.go`) at
-every release tag from 3.4.0 to 3.7.1, and from each binary's own `--help`; a test compares every
+every release tag from 3.1.0 to 3.7.1, and from each binary's own `--help`; a test compares every
 row with every etcd that this machine has. `--help` alone does not prove it: 3.7 lists `discovery`
 and `discovery-proxy` and refuses both, and 3.4 hides some it takes.
 
 Left out: `--version` and `--help` (they start nothing), and the names that etcd swallows for the
 sake of releases before 3.0 (`cluster-active-size`, `peer-heartbeat-interval`, `snapshot` and ten
-more), which do nothing.
+more), which do nothing. `ca-file` and `peer-ca-file`, which 3.4 removed, are read as their
+successors: see `rendering/running.py`.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class Option:
     """One option, without its dashes.
 
     `since`: the first release that has it, in each line that got it late: "3.4.20 3.5.5" is not in
-    3.4.19 nor in 3.5.4; later lines have it from their start. Empty: older than 3.4. `until`: the
+    3.4.19 nor in 3.5.4; later lines have it from their start. Empty: older than 3.1. `until`: the
     first line without it, such as "3.7". Empty: still there. `default`: what etcd takes where
     nothing is set; None where the lines differ or `--help` does not say. `renamed`: what does the
     same today; with `gate`, it is that gate of `feature-gates`. `choices`: the words allowed;
@@ -108,7 +109,7 @@ MEMBER = (
     Row("snapshot-count", UINT),  # 100000 until 3.5, 10000 from 3.6 on
     Row("heartbeat-interval", MILLISECONDS, "100", limits=(1, None)),
     Row("election-timeout", MILLISECONDS, "1000", limits=(1, 50_000)),
-    Row("initial-election-tick-advance", BOOL, "true"),
+    Row("initial-election-tick-advance", BOOL, "true", since="3.1.14 3.2.19 3.3.4"),
     Row("listen-peer-urls", URLS, PEER_URL, owned=True),
     Row("listen-client-urls", URLS, CLIENT_URL, owned=True),
     Row("listen-client-http-urls", URLS, "", since="3.4.25 3.5.8"),
@@ -118,17 +119,17 @@ MEMBER = (
     # 0 means 2 GiB, less than 0 means unlimited
     Row("quota-backend-bytes", BYTES, "0", limits=(-1, None)),
     Row("backend-bbolt-freelist-type", CHOICE, "map", since="3.5.0", choices="array map"),
-    Row("backend-batch-interval", DURATION, ""),
-    Row("backend-batch-limit", INT, "0", limits=(0, None)),
-    Row("max-txn-ops", UINT, "128"),
-    Row("max-request-bytes", BYTES, "1572864", limits=(1, None)),
+    Row("backend-batch-interval", DURATION, "", since="3.4.0"),
+    Row("backend-batch-limit", INT, "0", since="3.4.0", limits=(0, None)),
+    Row("max-txn-ops", UINT, "128", since="3.3.0"),
+    Row("max-request-bytes", BYTES, "1572864", since="3.2.10", limits=(1, None)),
     Row("max-concurrent-streams", UINT, STREAMS, since="3.4.20 3.5.5", limits=(1, 2**32 - 1)),
-    Row("grpc-keepalive-min-time", DURATION, "5s"),
-    Row("grpc-keepalive-interval", DURATION, "2h"),
-    Row("grpc-keepalive-timeout", DURATION, "20s"),
+    Row("grpc-keepalive-min-time", DURATION, "5s", since="3.2.10"),
+    Row("grpc-keepalive-interval", DURATION, "2h", since="3.2.10"),
+    Row("grpc-keepalive-timeout", DURATION, "20s", since="3.2.10"),
     Row("socket-reuse-port", BOOL, "false", since="3.5.0"),
     Row("socket-reuse-address", BOOL, "false", since="3.5.0"),
-    Row("enable-grpc-gateway", BOOL),
+    Row("enable-grpc-gateway", BOOL, since="3.4.0"),
     Row("raft-read-timeout", DURATION, "5s", since="3.5.0"),
     Row("raft-write-timeout", DURATION, "5s", since="3.5.0"),
     Row("feature-gates", GATES, "", since="3.6.0"),
@@ -159,12 +160,12 @@ CLUSTERING = (
     Row("discovery-fallback", CHOICE, choices="exit proxy!3.6", bootstrap=True),
     Row("discovery-proxy", TEXT, "", until="3.7", bootstrap=True),
     Row("discovery-srv", TEXT, "", bootstrap=True, owned=True),
-    Row("discovery-srv-name", TEXT, "", bootstrap=True, owned=True),
+    Row("discovery-srv-name", TEXT, "", since="3.4.0", bootstrap=True, owned=True),
     Row("strict-reconfig-check", BOOL, "true"),
-    Row("pre-vote", BOOL),  # false in 3.4, true from 3.5 on
+    Row("pre-vote", BOOL, since="3.4.0"),  # false in 3.4, true from 3.5 on
     Row("auto-compaction-retention", RETENTION, "0"),
-    Row("auto-compaction-mode", CHOICE, "periodic", choices="periodic revision"),
-    Row("enable-v2", BOOL, "false", until="3.6"),
+    Row("auto-compaction-mode", CHOICE, "periodic", since="3.3.0", choices="periodic revision"),
+    Row("enable-v2", BOOL, "false", since="3.2.0", until="3.6"),
     Row("v2-deprecation", CHOICE, since="3.5.0", choices=STAGES),
     Row("force-new-cluster", BOOL, "false", bootstrap=True, owned=True),
 )
@@ -175,8 +176,8 @@ SECURITY = (
     Row("client-cert-auth", BOOL, "false", owned=True),
     Row("client-cert-file", PATH, "", since="3.5.0", owned=True),
     Row("client-key-file", PATH, "", since="3.5.0", owned=True),
-    Row("client-crl-file", PATH, ""),
-    Row("client-cert-allowed-hostname", LIST, "", one_before="3.5.15"),
+    Row("client-crl-file", PATH, "", since="3.3.0"),
+    Row("client-cert-allowed-hostname", LIST, "", since="3.4.0", one_before="3.5.15"),
     Row("trusted-ca-file", PATH, "", owned=True),
     Row("auto-tls", BOOL, "false", owned=True),
     Row("peer-cert-file", PATH, "", owned=True),
@@ -185,19 +186,19 @@ SECURITY = (
     Row("peer-client-cert-file", PATH, "", since="3.5.0", owned=True),
     Row("peer-client-key-file", PATH, "", since="3.5.0", owned=True),
     Row("peer-trusted-ca-file", PATH, "", owned=True),
-    Row("peer-cert-allowed-cn", LIST, "", one_before="3.5.15"),
-    Row("peer-cert-allowed-hostname", LIST, "", one_before="3.5.15"),
+    Row("peer-cert-allowed-cn", LIST, "", since="3.3.0", one_before="3.5.15"),
+    Row("peer-cert-allowed-hostname", LIST, "", since="3.4.0", one_before="3.5.15"),
     Row("peer-auto-tls", BOOL, "false", owned=True),
     Row("peer-skip-client-san-verification", BOOL, "false", since="3.6.0"),
     Row("self-signed-cert-validity", UINT, "1", since="3.5.0"),  # years
-    Row("peer-crl-file", PATH, ""),
-    Row("cipher-suites", LIST, ""),
+    Row("peer-crl-file", PATH, "", since="3.3.0"),
+    Row("cipher-suites", LIST, "", since="3.2.22 3.3.7"),
     Row("cors", ORIGINS, "*"),
-    Row("host-whitelist", LIST, "*"),
+    Row("host-whitelist", LIST, "*", since="3.4.0"),
     Row("tls-min-version", CHOICE, "TLS1.2", since="3.4.25 3.5.8", choices="TLS1.2 TLS1.3"),
     Row("tls-max-version", CHOICE, "", since="3.4.25 3.5.8", choices="TLS1.2 TLS1.3"),
-    Row("auth-token", TEXT, "simple"),
-    Row("bcrypt-cost", UINT, "10", limits=(4, 31)),
+    Row("auth-token", TEXT, "simple", since="3.2.0"),
+    Row("bcrypt-cost", UINT, "10", since="3.4.0", limits=(4, 31)),
     Row("auth-token-ttl", SECONDS, "300", since="3.4.10 3.5.0"),
     Row("unsafe-no-fsync", BOOL, "false", since="3.4.10 3.5.0"),
 )
@@ -205,10 +206,10 @@ SECURITY = (
 WATCHING = (
     Row("enable-pprof", BOOL, "false"),
     Row("metrics", CHOICE, "basic", choices="basic extensive"),
-    Row("listen-metrics-urls", URLS, ""),
-    Row("logger", CHOICE, choices="zap capnslog!3.5"),  # capnslog in 3.4, zap from 3.5 on
-    Row("log-outputs", LIST, "default"),
-    Row("log-level", CHOICE, "info", choices="debug info warn error dpanic panic fatal"),
+    Row("listen-metrics-urls", URLS, "", since="3.3.0"),
+    Row("logger", CHOICE, since="3.4.0", choices="zap capnslog!3.5"),  # capnslog in 3.4, zap from 3.5 on
+    Row("log-outputs", LIST, "default", since="3.4.0"),
+    Row("log-level", CHOICE, "info", since="3.4.0", choices="debug info warn error dpanic panic fatal"),
     Row("log-format", CHOICE, "json", since="3.6.0", choices="json console"),
     Row("enable-log-rotation", BOOL, "false", since="3.5.0"),
     Row("log-rotation-config-json", JSON, ROTATION, since="3.5.0"),
@@ -254,20 +255,20 @@ def _experimental(name: str, kind: OptionKind, default: str | None = None, *, si
 
 
 EXPERIMENTAL = (
-    Row("experimental-enable-v2v3", TEXT, "", until="3.6"),
-    Row("experimental-backend-bbolt-freelist-type", CHOICE, "array", until="3.5", choices="array map",
+    Row("experimental-enable-v2v3", TEXT, "", since="3.3.0", until="3.6"),
+    Row("experimental-backend-bbolt-freelist-type", CHOICE, "array", since="3.4.0", until="3.5", choices="array map",
         renamed="backend-bbolt-freelist-type"),
-    _experimental("initial-corrupt-check", BOOL, "false", gate="InitialCorruptCheck"),
+    _experimental("initial-corrupt-check", BOOL, "false", since="3.3.0", gate="InitialCorruptCheck"),
     _experimental("compact-hash-check-enabled", BOOL, "false", since="3.5.5", gate="CompactHashCheck"),
-    _experimental("enable-lease-checkpoint", BOOL, "false", gate="LeaseCheckpoint"),
+    _experimental("enable-lease-checkpoint", BOOL, "false", since="3.4.0", gate="LeaseCheckpoint"),
     _experimental("enable-lease-checkpoint-persist", BOOL, "false", since="3.4.20 3.5.2", gate="LeaseCheckpointPersist"),
     _experimental("txn-mode-write-with-shared-buffer", BOOL, "true", since="3.5.0", gate="TxnModeWriteWithSharedBuffer"),
     _experimental("stop-grpc-service-on-defrag", BOOL, since="3.5.14", gate="StopGRPCServiceOnDefrag"),
-    _experimental("corrupt-check-time", DURATION, "0s"),
+    _experimental("corrupt-check-time", DURATION, "0s", since="3.3.0"),
     _experimental("compact-hash-check-time", DURATION, "1m", since="3.5.5"),
-    _experimental("compaction-batch-limit", INT, "1000"),
+    _experimental("compaction-batch-limit", INT, "1000", since="3.4.0"),
     _experimental("compaction-sleep-interval", DURATION, since="3.5.16"),
-    _experimental("peer-skip-client-san-verification", BOOL, "false"),
+    _experimental("peer-skip-client-san-verification", BOOL, "false", since="3.2.28 3.3.16"),
     _experimental("watch-progress-notify-interval", DURATION, "10m", since="3.4.11 3.5.0"),
     _experimental("warning-apply-duration", DURATION, "100ms", since="3.4.16 3.5.0"),
     _experimental("warning-unary-request-duration", DURATION, "300ms", since="3.6.0"),

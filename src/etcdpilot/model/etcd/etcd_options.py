@@ -24,6 +24,7 @@ __all__ = [
     "why_unavailable",
 ]
 
+TRUE = ("true", "t", "1")
 BY_NAME = {option.name: option for option in OPTIONS}
 
 
@@ -96,6 +97,8 @@ def translated(options: Mapping[str, str], version: Version) -> dict[str, str]:
             result[name] = value
         elif found.gate and available("feature-gates", version):
             gates.setdefault(found.gate, value)
+        elif name == "debug":
+            result.setdefault("log-level", "debug" if value.lower() in TRUE else "info")
         else:
             result.setdefault(_name_in(found, version) or name, value)
     return _worded(gates, version) | result

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.versions import Version
 
-FIRST_WITH_LEARNERS = (3, 4)
+FIRST_WITH_LEARNERS = Capability.LEARNERS.since
 ADDS_A_VOTER = (
     "etcd before 3.4 has no learners. It would add a voter that does not run yet, which can cost "
     "the quorum."

@@ -33,8 +33,9 @@ class Flaw:
 
 
 OLDEST_LINE: Line = (3, 4)
-# Older releases can neither move the leadership nor hash their keys, which an upgrade needs.
-OLDEST_TO_UPGRADE: Line = (3, 3)
+OLDEST_TO_UPGRADE: Line = (3, 1)
+# The last releases of lines that are only used on the way to a newer one.
+LAST_OF_OLD = {(3, 1): Version(3, 1, 20), (3, 2): Version(3, 2, 32), (3, 3): Version(3, 3, 27)}
 
 # The last patch of a line that is no longer maintained.
 ENDED = {(3, 4): ("June 2026", Version(3, 4, 45))}
@@ -176,16 +177,20 @@ def warnings_when_building(version: Version) -> tuple[str, ...]:
     )
 
 
-def refusals_as_upgrade_target(version: Version) -> tuple[str, ...]:
-    """Why an upgrade to this release is refused."""
-    return tuple(
-        sentence for sentence in (_badness(version), _below_the_oldest(version)) if sentence
-    )
+def refusals_as_upgrade_target(version: Version, now: Line = OLDEST_LINE) -> tuple[str, ...]:
+    """Why an upgrade to this release is refused. An old one is accepted on the way from `now`."""
+    age = _below_the_oldest(version) if version.line < now else ""
+    return tuple(sentence for sentence in (_badness(version), age) if sentence)
 
 
 def recommended(version: Version) -> Version | None:
     """The newest release of the same line; None for an unknown line."""
     return RECOMMENDED.get(version.line)
+
+
+def newest_of(line: Line) -> Version | None:
+    """The release that an upgrade to this line installs; None for an unknown line."""
+    return RECOMMENDED.get(line) or LAST_OF_OLD.get(line)
 
 
 def _age(version: Version) -> str:
@@ -201,7 +206,7 @@ def _age(version: Version) -> str:
 def _below_the_oldest(version: Version) -> str:
     if version.line >= OLDEST_LINE:
         return ""
-    return f"etcd {version} is older than 3.4, the oldest version that etcdpilot supports."
+    return f"etcd {version} is older than 3.4, the oldest version that etcdpilot fully supports."
 
 
 def _badness(version: Version) -> str:

@@ -1,10 +1,11 @@
-"""Whether a member serves etcd's v2 API, which has keys of its own."""
+"""etcd's v2 API, which has keys of its own: whether a member serves it, and what it stores."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import Enum
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.versions import Version
 
 ENABLE_V2 = "enable-v2"
@@ -19,6 +20,48 @@ class V2Store(Enum):
     NOT_LISTED = "not-listed"  # it is served, but wants a login
     EMPTY = "empty"
     OFF = "off"
+
+
+@dataclass(frozen=True, slots=True)
+class V2Node:
+    """A key, or without a `value` a directory. `ttl`: its own remaining seconds; 0 if it does not
+    expire. `index`: of its last change."""
+
+    key: str
+    value: str | None
+    ttl: int = 0
+    index: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class V2Logins:
+    """The users and roles of the v2 API, which are not those of v3. etcd shows no passwords.
+
+    `users`: each with its roles. `roles`: each with the keys that it may read, and may write.
+    """
+
+    enabled: bool = False
+    users: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    roles: tuple[tuple[str, tuple[str, ...], tuple[str, ...]], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class V2Content:
+    """The v2 store as `member` showed it, with the nodes in the order of their keys.
+
+    `logins`: None if they could not be read. `has_hidden`: whether keys that begin with `_` were
+    searched for. `is_current`: False if the member had no quorum, and may lag.
+    """
+
+    member: str
+    nodes: tuple[V2Node, ...]
+    logins: V2Logins | None
+    has_hidden: bool
+    is_current: bool
+
+    @property
+    def keys(self) -> tuple[V2Node, ...]:
+        return tuple(each for each in self.nodes if each.value is not None)
 
 
 def serves_v2(options: Mapping[str, str], release: Version | None) -> bool:

@@ -54,8 +54,9 @@ class UpgradeFirst:
         ours = Command("upgrade 3.4").plus("--etcd-dir DIR" if self.needs_directory else "")
         if self.release.line >= OLDEST_TO_UPGRADE:
             return (ours,)
+        by_hand = lines_up_to(self.release, OLDEST_TO_UPGRADE)
         return (
-            f"    Upgrade etcd by hand to {', then to '.join(lines[:-1])}, one member at a time.",
+            f"    Upgrade etcd by hand to {', then to '.join(by_hand)}, one member at a time.",
             "    Write that release into the cluster file, as etcd.version.",
             ours,
         )

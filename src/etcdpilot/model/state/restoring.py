@@ -11,7 +11,7 @@ from dataclasses import replace
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.users import AuthObservation, AuthSpec
@@ -19,7 +19,8 @@ from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differe
 from etcdpilot.model.state.old_logs import OldLogs
 
 V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
-V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. Back up the v2 keys separately."
+V2_ELSEWHERE = f"Only the backups of {mention('backup save')} and of upkeep have the v2 keys."
+V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. {V2_ELSEWHERE}"
 
 MiB = 1 << 20
 DEFAULT_QUOTA = 2 << 30  # bytes; etcd's own, when no option names another
@@ -99,6 +100,7 @@ class RestoreSource:
     auth: AuthObservation | None = None  # None in the records of earlier releases
     auth_was_enabled: bool = False  # in the cluster that it replaces, if that is known
     old_logs: OldLogs | None = None  # of a recovery, until it starts the new cluster
+    v2_keys: int = 0  # that its backup has beside it
 
     def differences_from(self, wanted: AuthSpec | None) -> AuthDifferences | None:
         """Except for passwords, of which a snapshot has only hashes."""
@@ -127,6 +129,7 @@ class Restore:
     started: bool = False  # every member answered as the new cluster
     done: bool = False
     kept: tuple[tuple[str, str], ...] = ()  # by member, where its data from before is now
+    v2_before: str = ""  # path of an export of the v2 keys that the old cluster had at its end
 
     @property
     def members(self) -> tuple[str, ...]:

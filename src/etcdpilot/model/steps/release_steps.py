@@ -21,13 +21,43 @@ class CancelDowngrade(KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
+class CheckOldRelease(KeepsMembership):
+    """The conditions in etcd's upgrade guides for leaving a `release` before 3.4."""
+
+    release: str
+
+    traits = Trait.HARMLESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return f"check the conditions for an upgrade from etcd {self.release}"
+
+
+@dataclass(frozen=True, slots=True)
+class DropV2Store(KeepsMembership):
+    """Delete everything in the v2 store. `digest`: of the content that was verified, which is the
+    only one that may be deleted. `content`: such as `2 keys and 1 user`."""
+
+    content: str
+    digest: str
+
+    traits = Trait.NEEDS_MAJORITY | Trait.ONLY_REQUESTS | Trait.TAKES_ACCESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return f"delete {self.content} from the v2 store"
+
+
+@dataclass(frozen=True, slots=True)
 class SaveRaftSnapshots(KeepsMembership, HasReason):
-    """etcd 3.7 cannot read some log entries of 3.5. A member that starts reads only those after its
-    newest raft snapshot."""
+    """etcd 3.7 cannot read some log entries of 3.5, and 3.6 none of the v2 API. A member that
+    starts reads only those after its newest raft snapshot."""
 
     members: tuple[str, ...]
+    because: str = "etcd 3.7 cannot read the log of 3.5"
 
-    because = "etcd 3.7 cannot read the log of 3.5"
     traits = Trait.HARMLESS
     signs = False
     hosts = ()

@@ -36,7 +36,9 @@ from etcdpilot.model.steps.member_steps import (
 )
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
+    CheckOldRelease,
     CheckStoredMembership,
+    DropV2Store,
     EnableDowngrade,
     SaveRaftSnapshots,
 )
@@ -350,7 +352,9 @@ Step = (
     | RemoveMember
     | UpdateMember
     | SaveSnapshot
+    | CheckOldRelease
     | CheckStoredMembership
+    | DropV2Store
     | EnableDowngrade
     | CancelDowngrade
     | SaveRaftSnapshots

@@ -19,7 +19,11 @@ from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import static_pod_refusals
 from etcdpilot.planning.checks.failover import with_failover_paused
 from etcdpilot.planning.checks.learners import learner_support_refusals, upgrade_first
-from etcdpilot.planning.checks.lifetimes import expiry_refusals, late_clock_refusals
+from etcdpilot.planning.checks.lifetimes import (
+    expiry_refusals,
+    late_clock_refusals,
+    reload_warnings,
+)
 from etcdpilot.planning.checks.ownership import (
     foreign_cluster_refusals,
     ownership_refusals,
@@ -34,7 +38,6 @@ from etcdpilot.planning.checks.proof import (
     quorum_refusals,
     stopped_majority_refusals,
 )
-from etcdpilot.planning.checks.v2_api import v2_warnings
 
 Steps = tuple[Step, ...]
 CheckName = Literal[
@@ -118,7 +121,7 @@ def plan_of(
         found += check.refusals(inputs, steps)
     if steps or not found:
         steps = with_failover_paused(inputs, steps)
-    warnings = tuple(workable(each, first) for each in (*warnings, *v2_warnings(inputs, steps)))
+    warnings = tuple(workable(each, first) for each in (*warnings, *reload_warnings(inputs, steps)))
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
     return Plan(name, start, planned, with_workable_advice(found), warnings)
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import SERVER_AUTH, CertificateFacts
@@ -24,6 +25,7 @@ from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.adopted import expired_peer_refusals, is_untouched
 from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
 from etcdpilot.planning.checks.files import with_files, without
+from etcdpilot.planning.checks.last_runs import running_releases
 from etcdpilot.rendering.running import options_in_force
 
 ABOUT_TO_EXPIRE = "their certificates are about to expire"
@@ -39,6 +41,21 @@ def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]
         renewed[name] = hot
         rest[name] = without(files, hot)
     return with_files(renewed), with_files(rest)
+
+
+def reload_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:
+    """For members that get a certificate without a restart, and would not notice it."""
+    renewed = {
+        name
+        for step in steps
+        if isinstance(step, WriteFiles)
+        for name, files in step.files
+        if any(isinstance(file.content, LeafCertificate) for file in files)
+    }
+    renewed -= {name for step in steps if Trait.STARTS in step.traits for name in step.hosts}
+    releases, reload = running_releases(inputs.observed), Capability.RELOAD_CERTIFICATES
+    if any(reload.is_missing_in(releases[name]) for name in renewed & releases.keys()):
+        yield f"{reload.lack}. Restart the members afterwards: " + Command("restart")
 
 
 def renewals_of_leaving(inputs: PlanningInput) -> Files:

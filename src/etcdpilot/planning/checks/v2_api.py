@@ -1,16 +1,15 @@
-"""Protects the keys of etcd's v2 API in upgrades, and says when a backup leaves them out."""
+"""Protects the keys of etcd's v2 API in upgrades."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.v2_api import REMOVED, loses_v2, serves_v2
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.restoring import V2_IS_NOT_SAVED
-from etcdpilot.model.steps.steps import SaveSnapshot, Step
+from etcdpilot.model.spec.cluster import Directory
 from etcdpilot.planning.checks.last_runs import releases
 from etcdpilot.rendering.running import options_in_force
 
@@ -32,14 +31,15 @@ def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
     now, serving = releases(inputs), serving_v2(inputs)
     older = tuple(name for name in serving if name in now and now[name].line < REMOVED)
     if older and target.line >= REMOVED:
+        source = inputs.wanted.source
+        directory = source.path if isinstance(source, Directory) else None
         yield Refusal(
             f"etcd {target} has no v2 API, but it is enabled on {listed(older)}.",
             "Data that was stored through it would be lost, and etcd 3.6 does not start with such data.",
             Remedy(
-                "Remove enable-v2 from etcd.options and apply. To see what is still stored, check a copy of each "
-                "data directory:",
-                Command.shell("etcdutl check v2store --data-dir COPY", remark="(3.5.32 or newer)"),
-                "Then upgrade.",
+                f"Set the cluster file back to etcd {now[older[0]]} with `enable-v2: true`, if it differs. Then this "
+                "command says how to move the v2 keys, and turns the API off:",
+                Command("upgrade {}", target).option("--etcd-dir", directory),
             ),
             "I20",
         )
@@ -52,8 +52,7 @@ def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
     if losing:
         yield Refusal(
             f"The upgrade to etcd {target} would turn off the v2 API of {listed(losing)}.",
-            "It is on by default up to etcd 3.3, and off from 3.4 on. Clients that use it would lose access to their keys, "
-            "and no backup contains these keys.",
+            "It is on by default up to etcd 3.3, and off from 3.4 on. Clients that use it would lose access to their keys.",
             Remedy(
                 "Set `enable-v2: true` under etcd.options in the cluster file. If no client uses the v2 API, set "
                 "`enable-v2: false`. Then run:",
@@ -61,8 +60,3 @@ def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
             ),
             "I19",
         )
-
-
-def v2_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[str]:
-    if any(isinstance(step, SaveSnapshot) for step in steps) and serving_v2(inputs):
-        yield V2_IS_NOT_SAVED

@@ -6,7 +6,7 @@ with each release.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.releases import (
@@ -15,6 +15,7 @@ from etcdpilot.model.etcd.releases import (
     OLDEST_TO_UPGRADE,
     RECOMMENDED,
     Line,
+    newest_of,
     refusals_as_upgrade_target,
 )
 from etcdpilot.model.etcd.versions import Version
@@ -28,6 +29,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
+    CheckOldRelease,
     CheckStoredMembership,
     EnableDowngrade,
     SaveRaftSnapshots,
@@ -78,7 +80,10 @@ def preparing_steps(
         now[name] != wanted.version for name in reasons if name in now
     ):
         return
-    yield SaveSnapshot(because=f"the members go from {min(now.values())} to {wanted.version}")
+    oldest = min(now.values())
+    if oldest.line < OLDEST_LINE and oldest.line < wanted.version.line:
+        yield CheckOldRelease(str(oldest))
+    yield SaveSnapshot(because=f"the members go from {oldest} to {wanted.version}")
     older = tuple(sorted(name for name, version in now.items() if version.line < (3, 6)))
     if older and wanted.version.line >= (3, 6):
         yield CheckStoredMembership(older)
@@ -119,12 +124,12 @@ def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     if first.line < OLDEST_TO_UPGRADE:
         yield Refusal(
             f"etcdpilot cannot upgrade etcd {first}.",
-            "etcd before 3.3 can neither move the leadership nor compare the data of its members.",
+            "It was not tested with releases before 3.1.",
             Remedy("Upgrade in these steps:", *UpgradeFirst.of(wanted, first).upgrade()),
             "I19",
         )
         return
-    for why in refusals_as_upgrade_target(target):
+    for why in refusals_as_upgrade_target(target, first.line):
         advised = RECOMMENDED[max(target.line, OLDEST_LINE)]
         remedy = "Use a recommended release:\n" + command(wanted, advised)
         yield Refusal(f"Changing the members to etcd {target} is not possible.", why, remedy, "I19")
@@ -197,24 +202,26 @@ def command(wanted: ClusterSpec, release: Version) -> Advice:
 
 def step_to(wanted: ClusterSpec, line: Line, change: str) -> Advice:
     """The minor release that comes next. It is named only if it is known to exist."""
-    if line not in RECOMMENDED:
+    release = newest_of(line)
+    if release is None:
         return f"{change} one minor release at a time. etcdpilot knows no release after {NEWEST_KNOWN}."
     first = f"{change} to {line[0]}.{line[1]} first, then continue:\n"
-    return first + command(wanted, RECOMMENDED[line])
+    return first + command(wanted, release)
 
 
-def releases_on_the_way(first: Version, target: Version) -> tuple[Version, ...]:
+def releases_on_the_way(
+    first: Version, target: Version, newest: Callable[[Line], Version | None] = newest_of
+) -> tuple[Version, ...]:
     """The releases that all members must run, one after the other, to get from `first` to
-    `target`, which is the last one."""
+    `target`, which is the last one. `newest`: the release to take of a line."""
     way = []
     while first.major == target.major and first.line < target.line:
-        if first.line == (3, 5) and first < SAFE_FOR_3_6:
-            first = RECOMMENDED[3, 5]
-        elif target.minor - first.minor > 1 and (first.major, first.minor + 1) in RECOMMENDED:
-            first = RECOMMENDED[first.major, first.minor + 1]
-        else:
+        is_too_early = first.line == (3, 5) and first < SAFE_FOR_3_6
+        line = first.line if is_too_early else (first.major, first.minor + 1)
+        following = newest(line) if line < target.line else None
+        if following is None or following <= first:
             break
-        way.append(first)
+        way.append(first := following)
     return (*way, target)
 
 

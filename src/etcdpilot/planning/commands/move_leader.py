@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.standing import Standing
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.planning.checks.general_checks import NO_HOST_CHANGES, plan_of
 from etcdpilot.planning.checks.proof import out_of_reach
-from etcdpilot.planning.converge.members import leads, successor, voting
+from etcdpilot.planning.converge.members import can_hand_over, leads, successor, voting
 
 
 def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
@@ -16,6 +17,12 @@ def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
     leader = next((name for name in voting(inputs.observed) if leads(name, inputs)), "")
     if leader and to == leader:
         return plan_of(inputs, without=NO_HOST_CHANGES)
+    if leader and not can_hand_over(leader, inputs):
+        restart = Remedy("Restart the leader:", Command("restart --member {}", leader))
+        why = f"{Capability.MOVE_LEADER.lack}."
+        remedy = restart if inputs.wanted.has_hosts else Remedy(f"Restart {leader}.")
+        refusals = [Refusal("The leadership cannot be moved.", why, remedy, "I9")]
+        return plan_of(inputs, refusals=refusals, without=NO_HOST_CHANGES)
     new = to or successor(leader, inputs)
     if leader and new in voting(inputs.observed):
         return plan_of(inputs, [MoveLeader(leader, new)], without=NO_HOST_CHANGES)

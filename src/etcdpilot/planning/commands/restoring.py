@@ -322,9 +322,8 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
             )
         if serving_v2(inputs) or inputs.wanted.serves_v2:
             yield (
-                f"{V2_IS_MISSING} {inputs.wanted.name} serves that API. Save its v2 keys before the restore, and "
-                "write them again afterwards. If flannel uses this cluster, save its network configuration in a "
-                "file, and write it afterwards with " + Command("kv flannel FILE") + "."
+                f"{V2_IS_MISSING} So {inputs.wanted.name} starts without v2 keys. Its present ones are exported first, if "
+                "a member still answers. The last lines say how to write them back."
             )
         if lines := programs_of(inputs.wanted, source.programs).before_restore:
             yield Remedy(

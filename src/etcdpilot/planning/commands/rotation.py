@@ -388,7 +388,7 @@ def files_of_kind(inputs: PlanningInput, name: str, *kinds: type) -> tuple[FileS
 
 def planned(inputs: PlanningInput, steps: tuple[Step, ...]) -> Plan:
     found = plan_of(inputs, steps)
-    return replace(found, warnings=tuple(words_for_clients(found)))
+    return replace(found, warnings=(*found.warnings, *words_for_clients(found)))
 
 
 def words_for_clients(found: Plan) -> Iterator[Advice]:

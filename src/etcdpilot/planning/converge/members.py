@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import MemberRole, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
@@ -36,7 +37,7 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.planning.checks.data import set_aside
 from etcdpilot.planning.checks.files import differing
-from etcdpilot.planning.checks.last_runs import last_run_of
+from etcdpilot.planning.checks.last_runs import last_run_of, releases
 from etcdpilot.planning.checks.ownership import runs_for_another
 from etcdpilot.planning.converge.destroying import free_hosts, is_ours, is_started
 from etcdpilot.platforms.belonging import is_a_strangers
@@ -397,9 +398,16 @@ def leader_last(names: Iterable[str], inputs: PlanningInput) -> list[str]:
 
 
 def hand_over(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Iterator[MoveLeader]:
-    """If it leads, another member takes over first. Otherwise writes would wait for an election."""
-    if leads(name, inputs) and (to := successor(name, inputs, joined)):
+    """If it leads, another member takes over first. Otherwise writes would wait for an election.
+    An old release cannot be asked for that, but does it by itself when it is stopped."""
+    hands_over = leads(name, inputs) and can_hand_over(name, inputs)
+    if hands_over and (to := successor(name, inputs, joined)):
         yield MoveLeader(name, to)
+
+
+def can_hand_over(name: str, inputs: PlanningInput) -> bool:
+    release = releases(inputs).get(name)
+    return release is None or not Capability.MOVE_LEADER.is_missing_in(release)
 
 
 def voting(observed: Observation) -> list[str]:

@@ -6,6 +6,11 @@ nothing is missing.
 {"key": "/app/a", "value": "text", "lease": "694d7c3b"}
 {"key": "/app/b", "value_base64": "AAE="}
 {"end": true, "keys": 2}
+
+An export of the v2 store has `"api": "v2"` in its head, and further kinds of lines:
+
+{"v2_auth": true, "users": {"app": ["reader"]}, "roles": {"reader": {"read": ["/*"], "write": []}}}
+{"directory": "/app"}
 """
 
 from __future__ import annotations
@@ -13,11 +18,13 @@ from __future__ import annotations
 import base64
 import binascii
 import json
+from typing import Any
 
 from etcdpilot.files.reading import json_mistake
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.v2_api import V2Logins
 
 FORMAT, VERSION = "keys", 1
 
@@ -27,6 +34,7 @@ class Head:
     prefix: bytes
     revision: int
     keys: int
+    api: str = "v3"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,23 +60,34 @@ class Pair:
 
 
 @dataclass(frozen=True, slots=True)
+class V2Directory:
+    key: bytes
+    lease: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class End:
     keys: int
 
 
-Line = Head | LeaseLine | Pair | End
+Line = Head | LeaseLine | Pair | V2Directory | V2Logins | End
 
 
 def write_line(line: Line) -> str:
     match line:
-        case Head(prefix, revision, keys):
+        case Head(prefix, revision, keys, api):
             fields = {"etcdpilot": FORMAT, "version": VERSION, **_of_bytes("prefix", prefix)}
-            fields |= {"revision": revision, "keys": keys}
+            fields |= {"revision": revision, "keys": keys} | ({} if api == "v3" else {"api": api})
         case LeaseLine(lease, granted_ttl):
             fields = {"lease": f"{lease & (1 << 64) - 1:x}", "granted_ttl": granted_ttl}
         case Pair(key, value, lease):
             named = {"lease": f"{lease & (1 << 64) - 1:x}"} if lease else {}
             fields = {**_of_bytes("key", key), **_of_bytes("value", value), **named}
+        case V2Directory(key, lease):
+            fields = _of_bytes("directory", key) | ({"lease": f"{lease:x}"} if lease else {})
+        case V2Logins(enabled, users, roles):
+            access = {name: {"read": read, "write": write} for name, read, write in roles}
+            fields = {"v2_auth": enabled, "users": dict(users), "roles": access}
         case End(keys):
             fields = {"end": True, "keys": keys}
     text = json.dumps(fields, ensure_ascii=False)
@@ -102,13 +121,27 @@ def _line(fields: dict[str, object]) -> Line:
             raise ValueError(
                 f"its format has version {fields['version']}, but this etcdpilot reads only version {VERSION}"
             )
-        return Head(_bytes(fields, "prefix"), _number(fields, "revision"), _number(fields, "keys"))
+        numbers = _number(fields, "revision"), _number(fields, "keys")
+        return Head(_bytes(fields, "prefix"), *numbers, str(fields.get("api", "v3")))
+    if "v2_auth" in fields:
+        return _logins(fields)
     if fields.get("end") is True:
         return End(_number(fields, "keys"))
     if "granted_ttl" in fields:
         return LeaseLine(read_lease(str(fields["lease"])), _number(fields, "granted_ttl"))
     lease = read_lease(str(fields.get("lease", "0")))
+    if "directory" in fields:
+        return V2Directory(_bytes(fields, "directory"), lease)
     return Pair(_bytes(fields, "key"), _bytes(fields, "value"), lease)
+
+
+def _logins(fields: dict[str, Any]) -> V2Logins:
+    users, roles = dict(fields["users"]).items(), dict(fields["roles"]).items()
+    return V2Logins(
+        fields["v2_auth"] is True,
+        tuple((str(name), tuple(map(str, held))) for name, held in users),
+        tuple((str(name), tuple(may["read"]), tuple(may["write"])) for name, may in roles),
+    )
 
 
 def _of_bytes(name: str, raw: bytes) -> dict[str, object]:

@@ -1,0 +1,101 @@
+"""The keys of the v2 API in a backup. They are not in etcd's snapshot, so a key export is kept
+beside it. The manifest has its digest."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.backups.catalogue import v2_path
+from etcdpilot.backups.interface import NotThere, SnapshotStore, read_all
+from etcdpilot.libs.snapshot.values import Manifest, V2Copy
+from etcdpilot.model.errors import ClusterFailed, SpecError
+from etcdpilot.model.etcd.v2_api import REMOVED
+from etcdpilot.model.etcd.versions import Version
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClusterConnection
+    from etcdpilot.hosts.cluster_hosts import ClusterHosts
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+
+@dataclass(frozen=True, slots=True)
+class V2Export:
+    """Without a `copy`, the API is off, or the `warnings` say why the keys could not be read."""
+
+    copy: V2Copy | None = None
+    content: bytes = b""
+    warnings: tuple[str, ...] = ()
+
+
+# Takes the manifest of a new snapshot.
+V2Exporter = Callable[[Manifest], Awaitable[V2Export]]
+
+
+async def no_v2_export(manifest: Manifest) -> V2Export:
+    return V2Export()
+
+
+def v2_exporter(
+    connection: ClusterConnection, wanted: ClusterSpec, hosts: ClusterHosts
+) -> V2Exporter:
+    """The members are asked, because they may run with other options than those in a cluster file.
+    A failure is only a warning: the snapshot is worth having."""
+
+    async def export(manifest: Manifest) -> V2Export:
+        if Version.parse(manifest.etcd_version).line >= REMOVED:
+            return V2Export()
+        return await export_v2(connection, wanted, hosts, manifest.member)
+
+    return export
+
+
+async def export_v2(
+    connection: ClusterConnection, wanted: ClusterSpec, hosts: ClusterHosts, member: str = ""
+) -> V2Export:
+    from etcdpilot.observing.v2_store import LOGIN, V2LoginNeeded, hidden_on_hosts, read_v2_store
+
+    try:
+        found = await read_v2_store(connection, hidden_on_hosts(wanted, hosts), member)
+    except ClusterFailed as error:
+        hint = f" Set {LOGIN} to root:PASSWORD." if isinstance(error, V2LoginNeeded) else ""
+        return V2Export(warnings=(f"The backup has no keys of the v2 API. {error.what}{hint}",))
+    if found is None:
+        return V2Export()
+    from etcdpilot.backups.v2_exports import export_bytes
+    from etcdpilot.model.etcd.v2_summary import gaps_of
+
+    content = export_bytes(found)
+    digest = hashlib.sha256(content).hexdigest()
+    copy = V2Copy(len(found.keys), len(content), digest, found.has_hidden, found.is_current)
+    return V2Export(copy, content, gaps_of(found))
+
+
+async def stored_v2_export(manifest: Manifest, place: SnapshotStore | Path) -> bytes:
+    """`place`: the store of the backup, or its snapshot file. SpecError if the export is missing or
+    was changed."""
+    assert manifest.v2 is not None
+    name = str(v2_path(place)) if isinstance(place, Path) else manifest.v2_name
+    try:
+        if isinstance(place, Path):
+            content = await asyncio.to_thread(read_start, v2_path(place), manifest.v2.size + 1)
+        else:
+            content = await read_all(place, name, manifest.v2.size)
+    except (NotThere, FileNotFoundError):
+        raise SpecError(f"{name}, the file with the v2 keys, is missing.") from None
+    except OSError as error:
+        raise SpecError(f"{name} cannot be read: {error.strerror}.") from None
+    except SpecError:
+        content = b""  # it is too long
+    if hashlib.sha256(content).hexdigest() != manifest.v2.sha256:
+        raise SpecError(f"{name}, the file with the v2 keys, differs from its manifest.")
+    return content
+
+
+def read_start(path: Path, size: int) -> bytes:
+    with path.open("rb") as file:
+        return file.read(size)
