@@ -39,5 +39,4 @@ CHANGE_NO_RECORD = (
     *("state export", "state new-key", "init", "adopt", "lint", "monitor grafana", "monitor rules"),
     *("pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"),
     *("discovery new", "discovery serve", "explain", "schema", "completion", "version"),
-    "recover data",
 )

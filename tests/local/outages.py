@@ -84,7 +84,7 @@ OUTAGES = (
     Outage(delete_keys_and_compact, ("The revision is compacted",)),
     Outage(stop_two_members, ("What to do in an outage", "No quorum")),
     Outage(damage_one_member, ("A member does not start",)),
-    Outage(damage_all_members, ("All data is damaged",)),
+    Outage(damage_all_members, ("All data is damaged", "A backup has more")),
     Outage(fill_the_database, ("The database is full",)),
     Outage(expire_certificates, ("Certificates have expired",)),
     Outage(lose_two_members, ("The hosts are gone for good",)),

@@ -69,7 +69,7 @@ def arguments_of(user, command, pick):
             return "--on-members --remove" if option == 3 else "daily --on-members"
         case "restore":
             return "latest"
-        case "recover quorum":
+        case "recover quorum" | "recover data":
             lost = (each for each in members if not user.world.machines[each["host"]].is_on)
             return " ".join(f"--lost {each['name']}" for each in lost)
         case "pki rotate-ca":
@@ -177,6 +177,13 @@ def fault(user, name, pick):
             if name == "wipe":
                 machine.data = {path: data for path, data in machine.data.items() if "." in path}
                 world.promises.forget_destroyed(world.machines.values())
+        case "damage" if user.site.variant.origin != "external":  # only its owner can repair that
+            user.say(f"{who} crashes with a damaged database")
+            for service in machine.services.values():
+                world.end_process(service)
+            for path, data in machine.data.items():
+                if data and "." not in path:
+                    data.is_damaged = True
         case "lose":
             user.say(f"the host of {who} is lost")
             world.power_off(machine)

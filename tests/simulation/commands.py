@@ -21,6 +21,7 @@ CHANGING = {
     "backup schedule": 1,
     "restore": 3,
     "recover quorum": 3,
+    "recover data": 2,
     "recover nospace": 1,
     "pki renew": 1,
     "pki rotate-ca": 3,
@@ -39,7 +40,7 @@ OF_EXTERNAL_CLUSTERS = (
     *("defrag", "recover nospace", "backup save"),
 )
 # These announce that they stop the cluster.
-STOPPING = ("down", "destroy", "restore", "recover quorum", "pki rescue")
+STOPPING = ("down", "destroy", "restore", "recover quorum", "recover data", "pki rescue")
 
 # They write nothing, neither on hosts nor in the user's directory.
 LOOKING = (
@@ -51,7 +52,7 @@ BEFORE_THE_FIRST_ACTION = ("adopt", "state new-key")
 LEFT_OUT = {
     "it changes no cluster and no state directory": (
         *("init", "explain", "schema", "completion", "version", "lint", "top", "monitor", "dns"),
-        *("backup show", "backup diff", "backup verify", "recover data", "confd", "discovery"),
+        *("backup show", "backup diff", "backup verify", "confd", "discovery"),
         *("pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"),
     ),
     "it reads and writes keys like any client": ("kv", "ctl", "check perf"),

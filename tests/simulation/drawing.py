@@ -19,6 +19,7 @@ EDITS = {
 FAULTS = {
     "stop": 3,
     "wipe": 3,
+    "damage": 2,
     "lose": 4,
     "return": 3,
     "reboot": 1,
@@ -34,6 +35,7 @@ MOMENTS = {
     "migrate": 250,
     "restore": 80,
     "recover quorum": 80,
+    "recover data": 80,
     "member replace": 80,
 }
 # With other sources of certificates, these are refused, and drawn less often.
@@ -92,6 +94,10 @@ def occasion(command, variant, chance):
         case "recover quorum":
             majority = range(member, member + (variant.members + 1) // 2)
             return [Action(chance.choice(("lose", "lose", "wipe")), each) for each in majority]
+        case "recover data":
+            count = chance.randint((variant.members + 1) // 2, variant.members)
+            faults = ("damage", "damage", "damage", "lose")
+            return [Action(chance.choice(faults), member + each) for each in range(count)]
         case "recover nospace":
             return [Action("fill")]
         case "defrag":

@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.kdf import scrypt
 import etcdpilot
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
+from etcdpilot.libs.salvage import salvaging
 from etcdpilot.model import member_refs
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.v2_api import V2Store
@@ -33,11 +34,12 @@ from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting
 from etcdpilot.rendering import marker, running
 from etcdpilot.state.declaring import Stored
-from etcdpilot.workflows import asking, backups, cluster_file, replaying
+from etcdpilot.workflows import asking, backups, cluster_file
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated, start_evidence_of
 from tests.simulation.world.network import Network
 from tests.simulation.world.patroni import PatroniHost
+from tests.simulation.world.salvage import position_of, salvaged
 from tests.simulation.world.time import EPOCH, InlineThread, VirtualLoop
 
 LONGEST_PAUSE = 8.0
@@ -88,9 +90,6 @@ class Stage:
 def of_etcdpilot(stage):
     """What etcdpilot has, and what takes its place."""
 
-    async def apply_log(copy, etcd):
-        return replaying.progress_of(copy / "member/snap/db")
-
     async def start_evidence(host, member):
         return start_evidence_of(host.machine, found_members.question_of(member))
 
@@ -103,10 +102,8 @@ def of_etcdpilot(stage):
         listeners.certificate_end: lambda *given: stage.network.certificate_end(*given),
         found_members.start_evidence: start_evidence,
         # A simulated database contains its whole log, and a binary is a text with its release.
-        replaying.apply_log: apply_log,
-        wal_extent.log_end: lambda wal: LogEnd(
-            *replaying.progress_of(wal.parent / "snap/db"), True
-        ),
+        salvaging.salvage: salvaged,
+        wal_extent.log_end: lambda wal: LogEnd(*position_of(wal.parent / "snap/db"), True),
         local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
         install.hash_in_advance: lambda directory: None,
         v2_api.v2_store_of: lambda connection: asyncio.sleep(0, V2Store.OFF),

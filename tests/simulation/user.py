@@ -104,7 +104,7 @@ class User:
         promises = self.world.promises
         promises.may_stop = name in STOPPING or self.is_expired()
         promises.is_destroyed |= name == "destroy"
-        if name not in ("recover quorum", "restore"):
+        if name not in ("recover quorum", "recover data", "restore"):
             return
         if "--accept-data-loss" in words:
             promises.begin_recovery({})

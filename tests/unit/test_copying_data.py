@@ -17,8 +17,8 @@ from google_crc32c import extend
 from etcdpilot.hosts.copying import COPY, Unpacking
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.shell import Shell
-from etcdpilot.libs.wal.editing import commit_all
 from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT, encoded
+from etcdpilot.libs.wal.summary import read_log
 from etcdpilot.model.errors import HostFailed
 
 
@@ -42,6 +42,16 @@ def test_a_log_may_change_while_it_is_copied(code: int, accepted: bool, tmp_path
     command = ["/bin/sh", "-c", COPY, "sh", str(tmp_path)]
     ended = subprocess.run(command, env={"PATH": str(tmp_path)}, check=False)
     assert (ended.returncode == 0) is accepted
+
+
+def test_a_database_is_copied_although_its_wal_is_missing(tmp_path: Path) -> None:
+    (tmp_path / "member/snap").mkdir(parents=True)
+    (tmp_path / "member/snap/db").touch()
+    sent = subprocess.run(
+        ["sh", "-c", COPY, "sh", tmp_path], capture_output=True, check=True
+    ).stdout
+    with tarfile.open(fileobj=io.BytesIO(sent)) as archive:
+        assert "member/snap/db" in archive.getnames()
 
 
 def test_a_full_disk_of_this_machine_is_not_reported_as_a_lost_connection(
@@ -85,6 +95,6 @@ def test_a_log_goes_up_to_its_last_entry_or_to_a_later_snapshot_of_the_leader(
     entry, own, received = b"\x10\x02\x18\x09", b"\x08\x05\x10\x02", b"\x08\x63\x10\x03"
     path = tmp_path / "0.wal"
     path.write_bytes(log_of((ENTRY, entry), (SNAPSHOT, own)))
-    assert commit_all(tmp_path) == (2, 9)
+    assert read_log(path.read_bytes()).position == (2, 9)
     path.write_bytes(log_of((ENTRY, entry), (SNAPSHOT, received)))
-    assert commit_all(tmp_path) == (3, 99)
+    assert read_log(path.read_bytes()).position == (3, 99)

@@ -100,7 +100,7 @@ def test_no_other_command_starts_members_that_a_restore_or_destroy_has_stopped(o
     allowed = {name for name in TABLE if not operation_refusals(name, "prod", [operation])}
     harmless = {"down", "destroy", "pki client", "pki request", "pki import"}
     harmless |= {"state import", "state take-over"}
-    assert allowed - harmless <= {"restore", "recover quorum", "pki rescue"}
+    assert allowed - harmless <= {"restore", "recover quorum", "recover data", "pki rescue"}
     assert operation.kind is not OperationKind.DESTROY or allowed == harmless
 
 

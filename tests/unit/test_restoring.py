@@ -29,9 +29,16 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
-from etcdpilot.model.reports.survivors import Survivor, most_advanced
+from etcdpilot.model.reports.survivors import (
+    Survivor,
+    loses_least,
+    losses,
+    may_be_base,
+    most_advanced,
+)
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restoring import (
     Programs,
     Restore,
@@ -49,7 +56,7 @@ from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import note_restore, recovery_folder
-from etcdpilot.workflows import recovering, survivors
+from etcdpilot.workflows import recovering
 from etcdpilot.workflows.recovering import RestoreOptions, settle
 from etcdpilot.workflows.restore import QuorumRecovery, SnapshotRestore, continued
 from etcdpilot.workflows.survivors import SurvivorCollector
@@ -419,39 +426,11 @@ def test_unusable_copies_of_surviving_members_are_deleted_too(tmp_path: Path) ->
     assert set(state.root.rglob("*")) == before
 
 
-async def test_stopped_members_with_a_dot_in_their_names_give_separate_snapshots(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    class Hosts:
-        async def host(self, name: str) -> Hosts:
-            return self
-
-        async def copy_data(self, _: str, to: Path) -> None:
-            (to / "member" / "snap").mkdir(parents=True)
-            (to / "member" / "snap" / "db").write_text(to.parent.name)
-
-    async def as_snapshot(
-        copy: Path, _: Path | None, snapshot: Path
-    ) -> tuple[str, tuple[int, int]]:
-        (copy / "member" / "snap" / "db").rename(snapshot)
-        return "", (2, 1)
-
-    monkeypatch.setattr(survivors, "as_snapshot", as_snapshot)
-    monkeypatch.setattr(
-        survivors, "looked_at", lambda path, *_: (replace(SOURCE, path=path), (2, 1))
-    )
-    monkeypatch.setattr(SurvivorCollector, "etcd_of", lambda *_: asyncio.sleep(0))
+def test_members_with_a_dot_in_their_names_give_separate_snapshots(tmp_path: Path) -> None:
     nothing: Any = None
-    hosts: Any = Hosts()
-    wanted, stopped = plain("ab"), ("etcd.a", "etcd.b")
-    members = tuple(
-        replace(member, name=name) for member, name in zip(wanted.members, stopped, strict=True)
-    )
-    wanted, state = replace(wanted, members=members), writing(tmp_path)
-    found = SurvivorCollector((), stopped, wanted, hosts, nothing, state, nothing, RevisionFloor())
-    async for _ in found.gather():
-        pass
-    assert [Path(each.source.path).read_text() for each in found.found] == list(stopped)
+    state = writing(tmp_path)
+    found = SurvivorCollector((), (), nothing, nothing, nothing, state, nothing, RevisionFloor())
+    assert found.place_of("etcd.a") != found.place_of("etcd.b")
 
 
 async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapshot(
@@ -471,6 +450,27 @@ async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapsh
         pass
     assert [(each.name, each.index) for each in found.found] == [("a", 10), ("b", 9)]
     assert not found.failed
+
+
+def test_data_with_gaps_is_used_only_if_it_keeps_more_writes_than_exact_data() -> None:
+    sound = Survivor("a", False, 2, 100, replace(SOURCE, revision=100))
+    newer = Survivor("b", False, 2, 150, replace(SOURCE, revision=150), is_exact=False)
+    assert loses_least((sound, replace(newer, lost=((10, 19),)))).name == "b"
+    assert loses_least((replace(newer, lost=((10, 59),)), sound)).name == "a"
+    assert len(list(losses(replace(newer, lost=((10, 19),)), {}))) == 2
+
+
+def test_an_unreadable_log_hides_no_write_if_those_of_a_majority_can_be_read() -> None:
+    chosen, whole = Survivor("a", False, 2, 9, SOURCE), LogEnd(2, 9, True)
+    logs = {"a": whole, "b": whole, "c": LogEnd()}
+    assert not list(losses(chosen, logs, "abc"))
+    assert list(losses(chosen, logs, "acd")) and list(losses(chosen, logs, "abcde"))
+
+
+def test_entries_that_a_later_leader_may_have_replaced_are_no_base() -> None:
+    cut_off = Survivor("a", False, 2, 9, SOURCE, is_committed=False)
+    assert may_be_base(cut_off, LogEnd(2, 20)) and not may_be_base(cut_off, LogEnd(3, 20))
+    assert may_be_base(replace(cut_off, is_committed=True), LogEnd(3, 20))
 
 
 def test_survivors_are_compared_by_index_if_a_database_does_not_tell_its_term() -> None:

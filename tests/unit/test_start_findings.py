@@ -75,13 +75,14 @@ def test_a_warning_before_an_unknown_panic_is_not_taken_for_its_cause() -> None:
     assert commands(first) == ["journalctl -u etcd -n 50"]
 
 
-def test_an_unknown_panic_inside_bbolt_is_damage_of_the_database() -> None:
+def test_an_unknown_panic_inside_bbolt_is_damage_only_if_the_files_show_it() -> None:
     lines = [
         "panic: runtime error: index out of range",
         "",
         "go.etcd.io/bbolt.(*Cursor).first(0x1)",
     ]
-    assert log_report(lines).crash.fault is StartFault.DATABASE
+    assert diagnose(one_down(seen(2, *lines)))[0].rule == "CLU-038"
+    assert diagnose(one_down(seen(2, *lines, data={"damage": BAD_DATABASE})))[0].rule == "DATA-016"
 
 
 @pytest.mark.parametrize(
@@ -175,15 +176,16 @@ def test_each_member_has_its_own_finding_and_what_loses_nothing_comes_first() ->
     assert commands(found[2]) == ["etcdpilot doctor"]
 
 
-def test_only_the_newest_sound_database_is_restored_if_all_members_are_damaged() -> None:
-    starts = (seen(n, data={"damage": BAD_WAL, "applied": at}) for n, at in enumerate((5, 9, 7), 1))
-    found = diagnose(all_down(*starts))
-    assert [x.where for x in found if any("snapshot restore" in y for y in commands(x))] == ["m2"]
-
-
-def test_no_restore_is_advised_while_a_member_may_have_sound_data() -> None:
-    found = diagnose(all_down(*(seen(n, data={"damage": BAD_WAL}) for n in (1, 2))))
-    assert "--force-new-cluster" in found[0].remedy
+@pytest.mark.parametrize("damaged", [(1, 2), (1, 2, 3)])
+def test_without_a_sound_majority_the_cluster_is_adopted_and_all_members_are_examined(
+    damaged,
+) -> None:
+    found = diagnose(all_down(*(seen(n, data={"damage": BAD_WAL}) for n in damaged)))
+    adopt, recover, only_saving = commands(found[0])
+    assert (
+        adopt.startswith("etcdpilot adopt ") and recover == "etcdpilot recover data -f cluster.yaml"
+    )
+    assert only_saving.startswith("etcdpilot recover data /var/lib/etcd --out /var/lib/etcd-")
     assert not [line for each in found for line in commands(each) if "restore" in line]
 
 

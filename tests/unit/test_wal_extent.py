@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.hosts.wal_extent import log_end
-from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT, STATE, encoded
-from etcdpilot.libs.wal.summary import has_all_entries_after
+from etcdpilot.libs.wal.frames import ENTRY, STATE, encoded
 from etcdpilot.model.reports.survivors import Survivor, losses
 from etcdpilot.model.state.old_logs import LogEnd
 from tests.unit.test_copying_data import log_of
@@ -48,28 +47,6 @@ def test_the_end_of_a_log_is_found_behind_damage(
     content: bytes, end: LogEnd, tmp_path: Path
 ) -> None:
     assert log_end(written(tmp_path, content)) == end
-
-
-@pytest.mark.parametrize(
-    ("files", "complete"),
-    [
-        ([[1, 2, 3], [4, 5, 6]], True),
-        ([[3, 4], [4, 5]], True),
-        ([[4, 5, 6]], False),
-        ([[1, 2, 3], [5, 6]], False),
-        ([[1, 2, 3, 7, 8]], False),
-    ],
-)
-def test_a_log_with_a_gap_cannot_complete_an_old_database(
-    files: list[list[int]], complete: bool, tmp_path: Path
-) -> None:
-    written(tmp_path, *(log_of(*map(entry, each)) for each in files))
-    assert has_all_entries_after(tmp_path, 2) is complete
-
-
-def test_a_log_that_ends_with_a_snapshot_of_the_leader_lacks_its_entries(tmp_path: Path) -> None:
-    written(tmp_path, log_of(entry(1), entry(2), (SNAPSHOT, b"\x08\x63\x10\x03")))
-    assert not has_all_entries_after(tmp_path, 1)
 
 
 @pytest.mark.parametrize(

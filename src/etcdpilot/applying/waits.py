@@ -18,7 +18,7 @@ from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.causes import FoundCause, Outlook
 from etcdpilot.observing.members import ask, ask_only, membership, require_login
 from etcdpilot.observing.peer_rejection import diagnose_peer_rejection
-from etcdpilot.observing.services import why_not_running
+from etcdpilot.observing.services import todos_of, why_not_running
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -144,7 +144,8 @@ class AskingWhy:
         ]
         kept_out = await kept_out_causes(unexplained, self._context)
         self.causes = {name: each.sentence for name, each in causes.items()} | kept_out
-        self.todos = [each.todo for name, each in causes.items() if name not in kept_out]
+        own = {name: each for name, each in causes.items() if name not in kept_out}
+        self.todos = todos_of(own, len(self._context.wanted.members))
         self.lasting = {
             *kept_out,
             *(name for name in causes if causes[name].outlook is not Outlook.PASSES),

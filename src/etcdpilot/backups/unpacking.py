@@ -4,12 +4,15 @@ gets it from here: see `readable`. The input is never changed."""
 from __future__ import annotations
 
 import asyncio
+import fcntl
+import re
 import tempfile
 import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.files.writing import NO_ROOM
@@ -17,6 +20,10 @@ from etcdpilot.libs.archives.formats import HEAD, FileFormat, described, format_
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
+from etcdpilot.model.units import plural
+
+if TYPE_CHECKING:
+    from etcdpilot.libs.salvage.results import Salvage
 
 ACCEPTED = (
     "Name a snapshot, a copy of member/snap/db or a data directory. It may be packed with gzip, xz, zstd, bzip2, "
@@ -40,7 +47,7 @@ class NoSnapshot(Refused):
     """No snapshot can be made of the input. `fault` says so to `backup verify`."""
 
     def __init__(self, what: str, fault: Fault, remedy: Advice) -> None:
-        why = f"{fault.what[:1].upper()}{fault.what[1:]}."
+        why = re.sub(r"^(it|its|the)\b", lambda word: word[0].title(), f"{fault.what}.")
         super().__init__(f"{what} Nothing was changed.", why=why, remedy=remedy)
         self.fault = fault
 
@@ -50,21 +57,24 @@ async def readable(given: BackupInput) -> AsyncIterator[BackupInput]:
     """As a database file. The same input always gives the same bytes, by which an interrupted
     restore recognises it. What is missing or unreadable is passed on."""
     async with unpacked(given) as found:
-        if found.path.is_dir():
-            raise unusable(given.name, "is a directory")
-        yield found
+        if not found.path.is_dir():
+            yield found
+            return
+        with private_folder(given.name) as folder:
+            yield await with_wal_applied(found, folder / "snapshot.db")
 
 
 @asynccontextmanager
-async def unpacked(given: BackupInput) -> AsyncIterator[BackupInput]:
-    """As a database file or a directory, which may be damaged."""
+async def unpacked(given: BackupInput, *, may_be_noise: bool = False) -> AsyncIterator[BackupInput]:
+    """As a database file or a directory, which may be damaged. `may_be_noise`: a file
+    of an unknown format is passed on, as a database whose beginning is destroyed."""
     head = head_of(given.path)
     if head is None or format_of(head) is FileFormat.DATABASE:
         yield given
     elif format_of(head) is not FileFormat.OTHER:
         with private_folder(given.name) as folder:
             yield await extracted(given, folder)
-    elif given.manifest is not None:  # so it was a snapshot, and verifying it names the damage
+    elif (may_be_noise and not described(head).endswith(" first")) or given.manifest is not None:
         yield given
     else:
         raise unusable(given.name, described(head))
@@ -107,6 +117,76 @@ async def extracted(given: BackupInput, folder: Path) -> BackupInput:
     inner = f": {found.name}" if found.name else ""
     note = f"Unpacked from {', '.join(each.value for each in found.layers)}{inner}."
     return replace(given, path=found.path, notes=(*given.notes, note), is_temporary=True)
+
+
+async def with_wal_applied(directory: BackupInput, out: Path) -> BackupInput:
+    """Damage is accepted only if it can be repaired without any loss or doubt."""
+    from etcdpilot.libs.archives.extracting import require_room
+    from etcdpilot.libs.salvage.places import find_places
+    from etcdpilot.libs.salvage.results import Unsalvageable
+    from etcdpilot.libs.salvage.salvaging import salvage
+
+    name = directory.name
+    try:
+        places = find_places(directory.path)
+    except Unsalvageable:
+        raise unusable(name, "is a directory without member/snap and member/wal") from None
+    try:
+        with reading(name):
+            if places.database is not None and places.database.is_file():
+                require_unused(places.database, name)
+                if places.wal is None or not places.wal.exists():
+                    notes = (*directory.notes, "It has no WAL, so only its database is read.")
+                    return replace(directory, path=places.database, notes=notes)
+                require_room(out.parent, places.database.stat().st_size)
+            result = await asyncio.to_thread(salvage, places, out)
+    except Unsalvageable as why:
+        raise damaged_directory(name, within(directory.path, str(why))) from None
+    damage = "; ".join(damage_in(directory.path, result))
+    if not result.is_complete:
+        raise damaged_directory(name, damage or "its WAL cannot be applied completely")
+    applied = plural(result.replayed, "entry", "entries")
+    notes = (
+        *directory.notes,
+        f"The WAL of this data directory was applied to a copy of its database ({applied}).",
+        *([f"Damage was repaired in the copy, without loss: {damage}."] if damage else []),
+        *result.notes,
+    )
+    return replace(directory, path=out, notes=notes, is_temporary=True)
+
+
+def damage_in(directory: Path, result: Salvage) -> tuple[str, ...]:
+    """Sentences without a full stop."""
+    return tuple(within(directory, f"{each.file} {each.text}") for each in result.damage)
+
+
+def within(directory: Path, text: str) -> str:
+    """The path of a temporary copy would mean nothing to the reader."""
+    return text.replace(f"{directory}/", "") if directory.is_absolute() else text
+
+
+def require_unused(database: Path, name: str) -> None:
+    """etcd locks its database. While it writes, pages change under the reader."""
+    with database.open("rb") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise unusable(
+                name, "is the data of an etcd that is running: take a snapshot, or stop it first"
+            ) from None
+        except OSError:
+            return  # a file system without locks
+
+
+def damaged_directory(name: str, why: str) -> NoSnapshot:
+    return NoSnapshot(
+        f"The data in {name} is damaged.",
+        Fault(FaultKind.BROKEN, why.removesuffix(".")),
+        Remedy(
+            "To save what is intact, and see what is lost:",
+            Command("recover data {} --out salvaged.db", name, selects=False),
+        ),
+    )
 
 
 def unusable(name: str, what: str) -> NoSnapshot:

@@ -34,6 +34,12 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
             "Only if most machines are gone for good, do the following.",
             manager.recovery,
         ),
+        "recover data": Remedy(
+            "To see which members are damaged, and what loses least:",
+            Command("doctor --host HOST…"),
+            "To save the keys of one member as a snapshot, on its host:",
+            Command("recover data DATA-DIR --out FILE", selects=False),
+        ),
         "pki rotate-ca": Remedy(new_authority),
         "pki": Remedy(
             manager.renewal or "Renew certificates with the tool that created them.",

@@ -1,8 +1,9 @@
 """What to do with a member that cannot go on with its data. That depends on the other members.
 
-With a quorum, they have every acknowledged write, and the member is replaced. Without one, it is
-repaired from its own WAL if that has everything; or it waits, as long as the others can still form
-a quorum. Only then comes what may lose writes. No step deletes a file.
+With a quorum, they have every acknowledged write, and the member is replaced. Without one, it
+waits as long as the others can still form a quorum. Then `recover data` salvages what the members
+have, and a backup comes last. Without a cluster file, etcd itself builds the database again if the
+WAL has everything. No step deletes a file.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.units import plural
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
 NOT_ITS_OWN = (StartFault.FOREIGN_DATA, StartFault.REMOVED)
+DAMAGES = (StartFault.DATABASE, StartFault.WAL, StartFault.SNAPSHOT)
 LOOK_AGAIN = Command("doctor")
 LOOK_AT_ALL = Command("doctor --host HOST…")
 
@@ -38,7 +39,7 @@ def data_remedy(
         return still_needed(member, evidence)
     if member.is_supported:
         return Remedy(first, replacement(member, evidence))
-    if can_be_rebuilt(member):
+    if can_be_rebuilt(member, evidence):
         return rebuilding(member, evidence)
     if fault is StartFault.REMOVED and not evidence.managed:
         return Remedy(
@@ -46,7 +47,7 @@ def data_remedy(
             LOOK_AT_ALL,
         )
     voting = tuple(x for x in failed if evidence.managed or may_vote(x))
-    spoiled = tuple(x for x in voting if x.is_spoiled and not can_be_rebuilt(x))
+    spoiled = tuple(x for x in voting if x.is_spoiled and not can_be_rebuilt(x, evidence))
     voters = max(voters_of(member, evidence), len(voting))
     if voters - len(spoiled) > voters // 2:
         return Remedy(first, waiting(member, failed, evidence))
@@ -76,13 +77,18 @@ def still_needed(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
             "Start the members that are down, or add one. Then this says how to replace it: "
             + LOOK_AGAIN,
         )
+    if evidence.managed:
+        return Remedy(
+            save,
+            "Then stop it, and restore what its database and its WAL hold:",
+            Command("down"),
+            Command("recover data"),
+        )
     return Remedy(
         save,
         "Then restore that, or the newest sound backup if it is damaged too. Later writes are lost, so stop the "
         "clients before you take it.",
-        Command("restore FILE")
-        if evidence.managed
-        else evidence.manager_of(member.asked.name).restoring,
+        evidence.manager_of(member.asked.name).restoring,
     )
 
 
@@ -203,9 +209,10 @@ def reloading(member: FailedMember) -> Command | None:
     return Command.shell("systemctl daemon-reload") if is_unit else None
 
 
-def can_be_rebuilt(member: FailedMember) -> bool:
+def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """By hand. With a cluster file, a command does that."""
     is_database = member.is_spoiled and member.faults[-1].fault is StartFault.DATABASE
-    return is_database and bool(member.data.in_the_way)
+    return is_database and bool(member.data.in_the_way) and not evidence.managed
 
 
 def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
@@ -218,23 +225,8 @@ def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
         "Its WAL is intact and has every write, so etcd can build the database again. That loses nothing. "
         f"{on_host(member)}, rename what is in the way:",
         *moves,
-        for_the_guard(member) if evidence.managed else "",
         "Then start it:",
         start(member, evidence),
-    )
-
-
-def for_the_guard(member: FailedMember) -> Remedy:
-    """It goes by the names of files. etcd skips an empty snapshot, and soon takes a new one."""
-    asked = member.asked
-    newest = max((x.path for x in member.seen.files if x.path.endswith(".snap")), default="")
-    if not newest:
-        return Remedy()
-    owner = ["-o", asked.user] if asked.user else []
-    return Remedy(
-        "Put an empty file in the place of its last snapshot, so that its data does not count as old:",
-        Command.shell("install -d -m 700 {} {}", owner, asked.snap),
-        Command.shell("install -m 600 {} /dev/null {}", owner, newest),
     )
 
 
@@ -247,7 +239,9 @@ def waiting(
 ) -> Remedy:
     keep = "Keep its data, and do not start it empty: acknowledged writes could be lost."
     others = [x for x in failed if x is not member and not x.works]
-    repaired = tuple(x.name for x in others if x.faults and (not x.is_spoiled or can_be_rebuilt(x)))
+    repaired = tuple(
+        x.name for x in others if x.faults and (not x.is_spoiled or can_be_rebuilt(x, evidence))
+    )
     stopped = tuple(x for x in others if not x.faults and x.seen.runs is False)
     if not others and not evidence.managed:
         return Remedy(
@@ -269,94 +263,99 @@ def last_resort(
     member: FailedMember, spoiled: tuple[FailedMember, ...], voters: int, evidence: ClusterEvidence
 ) -> Advice:
     """Too few members have their data for a quorum."""
-    usable = [x for x in spoiled if x.data.applied and x.faults[-1].fault not in NOT_ITS_OWN]
-    best = max(usable, key=lambda each: each.data.applied, default=None)
+    damaged = [x for x in spoiled if x.faults[-1].fault in DAMAGES]
     if evidence.managed:
-        return with_cluster_file(spoiled, best, voters, evidence)
+        return with_cluster_file(spoiled, bool(damaged), voters)
     manager = evidence.manager_of(member.asked.name)
-    if len(spoiled) < voters:
+    has_others = len(spoiled) < voters
+    if manager.can_be_adopted and (damaged or has_others) and (voters > 1 or member.asked.host):
+        return after_adopting(member, spoiled, voters, evidence)
+    if has_others:
         return with_survivors(spoiled, evidence)
     is_sure = member.entry is not None or member.data.voters >= max(1, len(member.first_peers))
     check = Remedy(
         "If the cluster has other members, do nothing here, and look at all hosts: " + LOOK_AT_ALL,
         "Otherwise:",
     )
+    best = max(damaged, key=lambda each: max(each.data.logged, each.data.applied), default=None)
     if best is None:
         steps = Remedy(
-            "No member has a sound database. Restore the newest backup; later writes are lost. Keep the damaged data.",
+            "No member has data of its own. Restore the newest backup; later writes are lost.",
             manager.restoring,
         )
     elif best is not member:
         steps = Remedy(
-            f"Leave it stopped. The newest sound database is that of {best.name}: follow its finding."
+            f"Leave it stopped. The newest data is that of {best.name}: follow its finding."
         )
     else:
-        steps = from_database(member, spoiled, evidence)
+        steps = salvaging_by_hand(member, spoiled, evidence)
     return steps if is_sure else Remedy(check, steps)
 
 
-def with_cluster_file(
-    spoiled: tuple[FailedMember, ...],
-    best: FailedMember | None,
-    voters: int,
-    evidence: ClusterEvidence,
-) -> Remedy:
-    """`recover quorum` compares the members that it is left with, and applies their WAL."""
-    if len(spoiled) < voters or (best is not None and voters > 1):
-        kept = best if len(spoiled) >= voters else None
+def with_cluster_file(spoiled: tuple[FailedMember, ...], is_damaged: bool, voters: int) -> Remedy:
+    if not is_damaged and len(spoiled) >= voters:
         return Remedy(
-            "Too few members have sound data for a quorum. Continue with the newest that is left. This says what would "
-            "be lost, and asks:",
-            Command("recover quorum").option("--lost", *(x.name for x in spoiled if x is not kept)),
-        )
-    if best is None:
-        return Remedy(
-            "No member has a sound database. Restore the newest backup; later writes are lost, and the damaged "
-            "data is renamed:",
+            "No member has data of its own. Restore the newest backup; later writes are lost:",
             Command("restore latest"),
         )
-    asked, copy = best.asked, f"{best.name}-{suffix(evidence)}.db"
-    fetch = Command.shell("cp {} {}", asked.database, copy)
-    if asked.host:
-        fetch = Command.shell("scp {} {}", f"root@{asked.host}:{asked.database}", copy)
+    foreign = (each.name for each in spoiled if each.faults[-1].fault in NOT_ITS_OWN)
+    recover = Command("recover data") if is_damaged else Command("recover quorum")
     return Remedy(
-        f"Its database can be read, so restore a copy of that. {loss(best, spoiled)}",
-        fetch,
-        Command("restore {} --without-checksum", copy),
+        "Too few members have sound data for a quorum. This examines the data of all members, says what would be "
+        "lost, and asks:",
+        recover.option("--lost", *foreign),
     )
 
 
-def loss(best: FailedMember, spoiled: tuple[FailedMember, ...]) -> str:
-    """etcd commits to its database every 100 ms."""
-    behind = max(each.data.logged for each in spoiled) - best.data.applied
-    if behind <= 0:
-        return "Writes of the last moment before the crash may be missing."
-    return f"It lacks up to {plural(behind, 'log entry', 'log entries')}. If a backup is newer, restore that instead."
+def after_adopting(
+    member: FailedMember, spoiled: tuple[FailedMember, ...], voters: int, evidence: ClusterEvidence
+) -> Remedy:
+    hosts = sorted({each.asked.host for each in evidence.starts} - {""})
+    adopt = Command("adopt HOST… > cluster.yaml")
+    if len(hosts) >= voters:
+        adopt = Command("adopt {} > cluster.yaml", hosts)
+    return Remedy(
+        f"Without {listed(tuple(each.name for each in spoiled))}, too few members have sound data for a quorum. Write "
+        "a cluster file. Then examine the data of all members, which says what would be lost, and asks:",
+        adopt,
+        Command("recover data -f cluster.yaml"),
+        Remedy(
+            f"To only save the keys of this member as a snapshot, {on_host(member).replace('On', 'on', 1)}:",
+            saving(member, evidence),
+        )
+        if member.faults[-1].fault in DAMAGES
+        else "",
+    )
+
+
+def saving(member: FailedMember, evidence: ClusterEvidence) -> Command:
+    asked = member.asked
+    command = Command(
+        "recover data {} --out {}", asked.data, salvaged(member, evidence), selects=False
+    )
+    return command.option("--wal-dir", asked.options.get("wal-dir"))
+
+
+def salvaged(member: FailedMember, evidence: ClusterEvidence) -> str:
+    return f"{member.asked.data}-{suffix(evidence)}.db"
 
 
 def with_survivors(spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence) -> Remedy:
     names = listed(tuple(each.name for each in spoiled))
     intro = f"Without {names}, too few members are left for a quorum. Keep the damaged data."
-    if evidence.manager.owns_members:
-        return Remedy(intro, Command("recover quorum"))
-    return Remedy(
-        f"{intro} Stop {names}. Copy the data directory of the sound member with the newest data, and restart only "
-        "that one, once with the option `--force-new-cluster` and again without it. Writes that it lacks are lost.",
-        "Then this says how the others join: " + LOOK_AGAIN,
-    )
+    return Remedy(intro, evidence.manager.recovery)
 
 
-def from_database(
+def salvaging_by_hand(
     member: FailedMember, spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence
 ) -> Remedy:
-    """A restore gives the database a new WAL."""
     asked, manager = member.asked, evidence.manager_of(member.asked.name)
-    old, new = (f"{asked.data}/member.{each}{suffix(evidence)}" for each in ("", "restored-"))
+    new = f"{asked.data}/member.restored-{suffix(evidence)}"
     program = "etcdctl" if member.log.version.startswith(("3.3.", "3.4.")) else "etcdutl"
     restore = Command.shell(
-        "{} snapshot restore {} --skip-hash-check --data-dir {} --name {} --initial-cluster {} "
+        "{} snapshot restore {} --data-dir {} --name {} --initial-cluster {} "
         "--initial-advertise-peer-urls {}",
-        *(program, f"{old}/snap/db", new, asked.name),
+        *(program, salvaged(member, evidence), new, asked.name),
         *(f"{asked.name}={asked.peer_urls[0]}", asked.peer_urls[0]),
     ).option("--wal-dir", asked.options.get("wal-dir"))
     if not manager.can_be_adopted and re.match(r"3\.(5\.\d\d|[6-9]\.)", member.log.version):
@@ -366,10 +365,12 @@ def from_database(
     places = [f"{asked.data}/member", *([asked.wal] if "wal-dir" in asked.options else [])]
     others = tuple(each.name for each in spoiled if each is not member)
     return Remedy(
-        f"Its database can be read, so restore that as a cluster of one member. {loss(member, spoiled)}",
+        "Salvage its data, and restore that as a cluster of one member.",
         f"First stop {listed(others)}." if others else "",
-        f"{on_host(member)}, with the {program} of etcd's release archive:",
+        f"{on_host(member)}, save what its database and its WAL hold. This says what is lost:",
         stopping(member, evidence),
+        saving(member, evidence),
+        f"Restore that, or a backup if it has more, with the {program} of etcd's release archive:",
         renaming(member, evidence),
         restore,
         Command.shell("mv -T {} {}", f"{new}/member", places[0]),

@@ -60,7 +60,9 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     failed = failed_members(evidence)
     lost = dict(evidence.desired.lost) if evidence.desired else {}
     faults = [(x, each) for x in failed if x.name not in lost for each in x.faults]
-    faults.sort(key=lambda each: each[1].fault.spoils_data and not can_be_rebuilt(each[0]))
+    faults.sort(
+        key=lambda each: each[1].fault.spoils_data and not can_be_rebuilt(each[0], evidence)
+    )
     causes = [finding(member, crash, failed, evidence) for member, crash in faults]
     stopped = [
         only_stopped(x, evidence)
@@ -216,9 +218,14 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
             return f"{there}, install {needed} again. Leave the data as it is: etcd changes one minor release at a time."
         case StartFault.UNKNOWN:
             sound = "No damage was found in its data. " if member.data.has_wal else ""
+            check = Remedy(
+                "Its database is too large to be checked here. This reads every page:",
+                Command("backup verify {}", asked.database, selects=False),
+            )
             return Remedy(
                 f"{sound}Keep its data as it is. {there}, read the lines before this one:",
                 asked.log.command,
+                check if member.data.unchecked else "",
             )
         case _:
             is_plain = not Remedy(crash.todo).commands and "cluster file" not in crash.todo

@@ -24,7 +24,11 @@ PIECE = 1 << 20
 # with 1 if a file changed meanwhile: members that run without a majority still write their votes.
 COPY = r"""
 cd -- "$1" || exit
-tar -c -f - --exclude='*.tmp' --exclude='*.broken' member/snap member/wal || [ "$?" = 1 ]
+set --
+for each in member/snap member/wal; do
+    [ ! -e "$each" ] || set -- "$@" "$each"
+done
+tar -c -f - --exclude='*.tmp' --exclude='*.broken' "$@" || [ "$?" = 1 ]
 """
 
 

@@ -22,9 +22,9 @@ def look_at_data(path: Path) -> DataObservation:
         return DataObservation(path.exists(), False, path.exists(), 0, prepared=mark_beside(path))
     wal = [entry.name for entry in (path / "member" / "wal").glob("*.wal")]
     snapshots = [entry.name for entry in (path / "member" / "snap").glob("*.snap")]
-    external = [entry.name for entry in path.iterdir() if is_foreign(entry.name)]
+    entries = [entry.name for entry in path.iterdir()]
     return data_seen(
-        True, [*wal, *snapshots], bool(wal), external, head_of_log(path, wal), mark_beside(path)
+        True, [*wal, *snapshots], bool(wal), entries, head_of_log(path, wal), mark_beside(path)
     )
 
 
@@ -49,7 +49,7 @@ def data_seen(
     exists: bool,
     indexed: Iterable[str],
     has_wal: bool,
-    external: list[str],
+    entries: list[str],
     head: bytes = b"",
     prepared: str = "",
 ) -> DataObservation:
@@ -61,13 +61,14 @@ def data_seen(
     return DataObservation(
         exists=exists,
         has_member=has_wal,
-        foreign=bool(external) and not has_wal,
+        foreign=any(map(is_foreign, entries)) and not has_wal,
         last_index=max(found, default=0),
         member_id=member,
         cluster_id=cluster,
         prepared=prepared,
         snapshot_index=max(snapshots, default=0),
         blank=found == [0] and is_blank(head),
+        lacks_wal="member" in entries and not has_wal,
     )
 
 

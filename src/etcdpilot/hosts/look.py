@@ -11,7 +11,7 @@ import base64
 import stat
 from collections import defaultdict
 
-from etcdpilot.hosts.data import data_seen, is_foreign
+from etcdpilot.hosts.data import data_seen
 from etcdpilot.hosts.interface import STACK, HostFacts, HostQuery
 from etcdpilot.hosts.inventory import CONFIGURATION, DESCRIBE, FIND, POD_PROCESS, PROPERTIES
 from etcdpilot.hosts.processes import started
@@ -306,9 +306,8 @@ def data(facts: FactLists) -> DataObservation:
             bool(facts["there"]), False, bool(facts["there"]), 0, prepared=prepared
         )
     has_log = any(name.endswith(".wal") for name in facts["indexed"])
-    external = [name for name in facts["entry"] if is_foreign(name)]
     head = base64.b64decode(facts["head"][0]) if facts["head"] else b""
-    return data_seen(True, facts["indexed"], has_log, external, head, prepared)
+    return data_seen(True, facts["indexed"], has_log, facts["entry"], head, prepared)
 
 
 def sources(facts: FactLists) -> tuple[str, ...]:

@@ -28,7 +28,7 @@ TAKE_NO_CLUSTER = frozenset(
 # If one of these is refused, `apply` does not do its work later: it has recorded nothing yet.
 NOT_FINISHED_BY_APPLY = frozenset(
     {"member add", "member remove", "member replace", "member update", "migrate", "recover quorum"}
-    | {"restore", "upgrade", "upkeep run"}
+    | {"recover data", "restore", "upgrade", "upkeep run"}
 )
 
 

@@ -54,7 +54,14 @@ NEW_TOKEN = (
 )
 APPLY = "Run " + Command("apply") + ": it writes the right files."
 REPLACE = "Replace the member with an empty one: " + Command("member replace NAME") + "."
-WITHOUT_QUORUM = "If the others have no quorum: " + Command("recover quorum") + "."
+DAMAGED = (
+    "If the other members have a quorum, replace the member: "
+    + Command("member replace NAME")
+    + ". Otherwise salvage the data: "
+    + Command("recover data")
+    + "."
+)
+DAMAGES = (StartFault.DATABASE, StartFault.WAL, StartFault.SNAPSHOT)
 OPTIONS = "Correct `etcd.options` in the cluster file, then run " + Command("apply") + "."
 
 CAUSES = (
@@ -292,26 +299,26 @@ CAUSES = (
         r"|wal: conflicting metadata|wal: snapshot not found|wal: slice bounds out of range|failed to read WAL"
         r"|read wal error|proto: Record: |for field Type|state.commit .* is out of range",
         "its WAL is damaged",
-        REPLACE + " " + WITHOUT_QUORUM,
+        DAMAGED,
         fault=StartFault.WAL,
     ),
     Cause(
         r"snap: crc mismatch|snap: empty snapshot|failed to recover from snapshot|recovered store from snapshot error",
         "its snapshot file is damaged",
-        REPLACE + " " + WITHOUT_QUORUM,
+        DAMAGED,
         fault=StartFault.SNAPSHOT,
     ),
     Cause(
         r"freepages: failed to get all reachable pages|Page expected to be|invalid database|signal SIGBUS"
         r"|file size too small|failed to unmarshal mvccpb.KeyValue|cannot unmarshal event|found data inconsistency",
         "its database is damaged",
-        REPLACE + " " + WITHOUT_QUORUM,
+        DAMAGED,
         fault=StartFault.DATABASE,
     ),
     Cause(
         r"failed to recover v3 backend from snapshot|snapshot file doesn't exist",
         "its database is damaged: it is older than its last raft snapshot",
-        REPLACE + " " + WITHOUT_QUORUM,
+        DAMAGED,
         fault=StartFault.DATABASE,
     ),
     Cause(

@@ -14,11 +14,13 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, LogReport, StartEvidence, StartQuestion
 from etcdpilot.model.sentences import clean
+from etcdpilot.observing.causes import DAMAGES
 from etcdpilot.observing.data_damage import data_report
 from etcdpilot.observing.log_endings import log_report, plain_lines
 
 LOG_SECONDS = 15.0
 DATA_SECONDS = 30.0
+LATER = 2.0  # seconds; logs and files have their times in whole ones
 IN_USE = Unknown("the member works")
 DOING = "reading the log and the data of etcd"
 
@@ -49,6 +51,18 @@ async def examine(
     if earlier and isinstance(earlier.data, Known) and earlier.files == found.files:
         return replace(found, data=earlier.data)
     return replace(found, data=await read_data(run, found))
+
+
+async def damage_of(run: RunScript, asked: StartQuestion) -> tuple[str, ...]:
+    """Why it cannot start with its data, as `doctor` says it. The log counts only if nothing was
+    put in the place of the data since."""
+    found = await examine(run, asked)
+    if isinstance(found.data, Known) and found.data.value.damage:
+        return tuple(each.sentence for each in found.data.value.damage)
+    log = found.log.value if isinstance(found.log, Known) else LogReport()
+    crash = log.crash or log.repeated
+    is_newer = any(each.changed > log.written + LATER for each in found.files)
+    return (crash.sentence,) if crash and crash.fault in DAMAGES and not is_newer else ()
 
 
 def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEvidence:

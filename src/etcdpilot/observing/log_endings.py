@@ -6,7 +6,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from etcdpilot.model.reports.starts import Crash, LogReport, StartFault
 from etcdpilot.model.sentences import clean
@@ -43,7 +43,6 @@ WAITS = re.compile(
 )
 # These lines quote keys, which any client can choose.
 OF_REQUEST = re.compile(r"took too long|trace\[\d+\]|request stats|failed to apply request")
-DATABASE_FRAME = re.compile(r"(?:go\.etcd\.io|github\.com/coreos)/bbolt[./]")
 FRAMES = 30  # lines after a panic that belong to the goroutine that has raised it
 
 
@@ -116,13 +115,13 @@ def runs_in(lines: list[str]) -> list[EtcdRun]:
         if FATAL.search(line) or (ENDED.search(line) and not run.crashes):
             last_fatal = number
             if not run.was_stopped:  # etcd may panic while it shuts down
-                run.crashes.append(crash_of(whole, lines[number + 1 : number + FRAMES]))
+                run.crashes.append(crash_of(whole))
         elif SERVES.search(line):
             run.has_served, run.waiting = True, None
         elif STOPS.search(line):
             run.was_stopped = True
         elif WAITS.search(line):
-            run.waiting = crash_of(whole, [])
+            run.waiting = crash_of(whole)
     return runs
 
 
@@ -135,12 +134,10 @@ def begins_run(line: str, before: EtcdRun, since_fatal: int) -> bool:
     return bool(before.crashes and since_fatal > FRAMES and FATAL.search(line))
 
 
-def crash_of(line: str, following: list[str]) -> Crash:
+def crash_of(line: str) -> Crash:
     cause, words = explained([line]), clean(" ".join(words_of(line, with_path=True).split()))
     shown = words if len(words) <= SHOWN else f"{words[:SHOWN]}…"
     if cause.sentence and cause.outlook is not Outlook.HIDES_ANOTHER:
         sentence = cause.sentence.removesuffix(f": {words_of(line)}")[:SHOWN]
         return Crash(shown, cause.fault, clean(sentence), cause.todo, cause.values)
-    if line.startswith(("panic: ", "fatal error: ")) and any(map(DATABASE_FRAME.match, following)):
-        return replace(crash_of("Page expected to be", []), line=shown)
     return Crash(shown)

@@ -117,6 +117,7 @@ def require_sound(verdict: Verdict, name: str, terms: Terms) -> None:
             f"{name} has no checksum. Nothing was changed.",
             why=str(faults[0]),
             remedy=Remedy(
+                with_its_wal(Path(name)),
                 "If it is a copy of member/snap/db, the last writes may be missing. To use it anyway:",
                 Command("restore {} --without-checksum", name, again=True),
             ),
@@ -124,11 +125,30 @@ def require_sound(verdict: Verdict, name: str, terms: Terms) -> None:
     raise damaged(name, "\n".join(str(fault) for fault in faults))
 
 
+def with_its_wal(database: Path) -> Remedy:
+    """The command for the whole data directory, if this file is still in one."""
+    member = (database if database.parts[2:] else database.absolute()).parent.parent
+    if database.name != "db" or not any(member.glob("wal/*.wal")):
+        return Remedy()
+    return Remedy(
+        "Its WAL has the last writes. To apply it, restore the whole data directory:",
+        Command("restore {}", member.parent if member.name == "member" else member, again=True),
+    )
+
+
 def damaged(name: str, why: str) -> Refused:
+    salvaging = Remedy(
+        "If there is none, save what is intact in this one:",
+        Command("recover data {} --out salvaged.db", name, selects=False),
+    )
     return Refused(
         f"{name} is not an intact snapshot. Nothing was changed.",
         why=why,
-        remedy=Remedy("Use another backup:", Command("backup list")),
+        remedy=Remedy(
+            "Use another backup:",
+            Command("backup list"),
+            salvaging if Path(name).exists() else "",
+        ),
     )
 
 

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.interfaces import Addresses, address_on
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.observing.causes import FoundCause, etcds_own, explained, words_of
+from etcdpilot.observing.causes import DAMAGES, FoundCause, etcds_own, explained, words_of
 from etcdpilot.observing.log_endings import log_report
 
 
@@ -28,7 +30,10 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
     lines = etcds_own(answer.service.log_tail)
     crash = log_report(lines).crash
     if crash is not None and crash.fault is StartFault.UNKNOWN:
-        return FoundCause(f"etcd ended with a line that etcdpilot does not know: {crash.line}")
+        return FoundCause(
+            f"etcd ended with a line that etcdpilot does not know: {crash.line}",
+            "To check its data: " + Command("doctor"),
+        )
     cause = explained(lines)
     if cause.sentence or answer.process is not None:
         return cause
@@ -36,6 +41,24 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
     return FoundCause(
         f"etcd does not run ({answer.service.result or answer.service.active}); last line of its log: {last}"
     )
+
+
+def todos_of(causes: Mapping[str, FoundCause], voters: int) -> list[Advice]:
+    """A member with damaged data can only be replaced if the others can form a quorum."""
+    damaged = [name for name, cause in causes.items() if cause.fault in DAMAGES]
+    todos = [cause.todo for name, cause in causes.items() if name not in damaged]
+    if damaged and voters - len(damaged) <= voters // 2:
+        intro = "Too few members have sound data for a quorum. To see what can be salvaged, and restore that:"
+        todos.append(Remedy(intro, Command("recover data")))
+    elif damaged:
+        todos.append(
+            Remedy(
+                f"If the other members have a quorum, they have every acknowledged write. Replace {listed(tuple(damaged))}:",
+                *(Command("member replace {}", name) for name in damaged),
+                "If they cannot get one: " + Command("recover data"),
+            )
+        )
+    return todos
 
 
 async def read_addresses(members: tuple[MemberSpec, ...], hosts: ClusterHosts) -> Addresses:

@@ -11,6 +11,7 @@ from etcdpilot.applying.locking import DESTROY, RECOVER, HeldLock, interrupted, 
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.state.directory import LockedState, state_home
 from etcdpilot.state.lock import locked, owner_line
@@ -95,7 +96,7 @@ def lock_on_hosts(
         if identity is not None and identity.formed
         else frozenset[str]()
     )
-    if not voters and doing == "recover quorum":  # without records, the cluster file must do
+    if not voters and doing in RECOVERIES:  # without records, the cluster file must do
         voters = context.wanted.names
     controller = context.state.read(CONTROLLER).line(context.identity.cluster_id)
     return locked_hosts(
@@ -116,7 +117,7 @@ def way_without_hosts(context: ClusterContext, doing: str) -> Command:
     with suppress(SpecError):  # a damaged record: the commands that depend on it report that
         if restore := begun(context.state):
             return replace(Command.recorded(restore.verb), again=True)
-    return RECOVER
+    return replace(Command.recorded(doing), again=True) if doing in RECOVERIES else RECOVER
 
 
 def keep_findings(context: LockedContext) -> None:

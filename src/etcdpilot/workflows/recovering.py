@@ -16,8 +16,9 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.survivors import Survivor, losses, most_advanced
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.reports.survivors import Survivor, loses_least, losses
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.old_logs import OldLogs
 from etcdpilot.model.state.operations import OpenOperation
@@ -36,8 +37,10 @@ from etcdpilot.observing.restoring import Terms, judged_source, known_clusters, 
 from etcdpilot.planning.commands.recovering import (
     find_survivors,
     left_out_with_data,
+    majority_refusal,
     old_members,
     quorum_refusals,
+    voters_of,
 )
 from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.state.directory import StateFolder
@@ -48,7 +51,7 @@ from etcdpilot.state.store import LOCK
 from etcdpilot.workflows import cluster_file, looking, new_local_cluster, opening, operations
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.revisions import present_floor, recorded_floor
-from etcdpilot.workflows.survivors import SurvivorCollector
+from etcdpilot.workflows.survivors import OldCluster, SurvivorCollector
 
 CLUSTER_FILE = "cluster.yaml"
 
@@ -106,7 +109,7 @@ async def assume_started_if_changed(context: ClusterContext) -> None:
     restore = begun(context.state)
     if restore is None:
         return
-    inputs = await looking.look(context, remember(context.state, context.identity))
+    inputs = await look_at_cluster(context)
     data = (host.data for host in inputs.observed.reachable.values())
     stored = {each.member_id for each in data if each.cluster_id == restore.cluster_id}
     listed = {as_hex(entry.id) for entry in inputs.entries.values()}
@@ -214,32 +217,34 @@ async def plan(context: ClusterContext, restore: Restore) -> Plan:
     return found
 
 
+async def look_at_cluster(context: ClusterContext) -> PlanningInput:
+    return await looking.look(context, remember(context.state, context.identity))
+
+
 async def has_quorum(context: ClusterContext) -> bool:
-    inputs = await looking.look(context, remember(context.state, context.identity))
-    return inputs.observed.membership.quorum.holds
+    return (await look_at_cluster(context)).observed.membership.quorum.holds
 
 
-async def look_for_survivors(
-    context: ClusterContext, options: RestoreOptions, earlier: OldLogs | None = None
+def look_for_survivors(
+    context: ClusterContext,
+    inputs: PlanningInput,
+    options: RestoreOptions,
+    earlier: OldLogs | None = None,
 ) -> SurvivorCollector:
-    """The members whose data can be used. Refused if the cluster has a quorum, or can get it back.
+    """The members whose data can be used. Refused if the cluster has a quorum.
 
     `earlier`: of a recovery that begins again. A member whose log has gone on is not lost.
     """
-    inputs = await looking.look(context, remember(context.state, context.identity))
-    ahead = (
-        {name for name, _ in earlier.ahead if name in inputs.observed.reachable}
-        if earlier
-        else set()
-    )
-    lost = tuple(name for name in options.lost if name not in ahead)
-    old_id = earlier.cluster_id if earlier else inputs.recorded.cluster_id
-    if old_id != inputs.recorded.cluster_id:
-        found = old_members(inputs, old_id, lost)
-    elif refusals := tuple(quorum_refusals(inputs, lost)):
+    lost = still_lost(inputs, options, earlier)
+    old = OldCluster(earlier.cluster_id if earlier else inputs.recorded.cluster_id)
+    if old.id != inputs.recorded.cluster_id:
+        found = old_members(inputs, old.id, lost)
+    elif refusals := tuple(quorum_refusals(inputs, options.verb, lost)):
         raise refusals[0].error
     else:
         found = find_survivors(inputs, lost)
+        member_ids = frozenset(dict(inputs.recorded.member_ids).values())
+        old = OldCluster(old.id, member_ids, voters_of(inputs))
     return SurvivorCollector(
         found.running,
         found.stopped,
@@ -249,21 +254,42 @@ async def look_for_survivors(
         context.state,
         context.clock,
         recorded_floor(context, raises=not options.keep_revisions),
-        left_out_with_data(inputs, old_id, lost),
+        left_out_with_data(inputs, old.id, lost),
+        old,
     )
 
 
+def still_lost(
+    inputs: PlanningInput, options: RestoreOptions, earlier: OldLogs | None
+) -> tuple[str, ...]:
+    ahead = dict(earlier.ahead).keys() & inputs.observed.reachable if earlier else set()
+    return tuple(name for name in options.lost if name not in ahead)
+
+
+def require_no_majority(
+    gathering: SurvivorCollector,
+    inputs: PlanningInput,
+    options: RestoreOptions,
+    earlier: OldLogs | None,
+) -> None:
+    """Refused if the old cluster can get its quorum back. Only the data itself tells that."""
+    lost = still_lost(inputs, options, earlier)
+    refusal = majority_refusal(inputs, options.verb, lost, gathering.damage)
+    if refusal is not None and gathering.old.id == inputs.recorded.cluster_id:
+        raise refusal.error
+
+
 def chosen_of(gathering: SurvivorCollector, named: str | None) -> Survivor:
-    """The member with the newest data, or the named one. ClusterFailed without usable data."""
+    """The member whose data loses least, or the named one. ClusterFailed without usable data."""
     found = tuple(gathering.found)
     if not found:
         raise ClusterFailed(
             "None of the survivors' data can be used.",
-            why="\n".join(gathering.failed),
+            why="\n".join(f"{name}: {why}" for name, why in gathering.failed.items()),
             remedy=Remedy("Restore the newest backup:", Command("restore latest")),
         )
     if named is None:
-        return most_advanced(found)
+        return loses_least(found)
     for each in found:
         if each.name == named:
             return each
@@ -290,19 +316,16 @@ def accepted_loss(
         for name, log in (gathering.logs | ahead).items()
         if named in (None, name) or name in newer
     }
-    lost = tuple(losses(chosen, logs))
+    lost = tuple(losses(chosen, logs, () if named else gathering.old.voters))
     if not lost or options.accept_data_loss:
         return lost
-    remedy: Advice = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
+    remedy: Advice = ""
+    if gathering.failed.keys() - gathering.damage.keys():
+        remedy = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
     if ahead and not named:
-        newest = max(ahead, key=lambda name: (ahead[name].term, ahead[name].index))
-        swapped = tuple(chosen.name if name == newest else name for name in options.lost)
-        others = tuple(name for name in options.lost if name != newest)
+        others = tuple(name for name in options.lost if name not in ahead)
         remedy = Remedy(
-            f"To try the data of {newest} instead, leave out {chosen.name}. If that data cannot be used, nothing is "
-            f"changed:",
-            command_of(replace(options, lost=swapped), None),
-            f"If {newest} is back and its data is intact, leave out neither of them:",
+            f"To use the data of {listed(tuple(ahead))} too, even if it is damaged, do not leave it out:",
             command_of(replace(options, lost=others), None),
         )
     if named and newer:

@@ -7,16 +7,20 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.observing.restoring import Terms, judged_source
 from etcdpilot.observing.users import ask_whether_enabled
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun, keep_fetched, last_restore, note_restore, unfinished
 from etcdpilot.workflows import recovering
+from etcdpilot.workflows.backups import store_of
 from etcdpilot.workflows.execute import Agreement, Change, Goal, Planner, execute
 from etcdpilot.workflows.recovering import RestoreOptions
 from etcdpilot.workflows.revisions import present_floor
 
 if TYPE_CHECKING:
+    from etcdpilot.backups.unpacking import BackupInput
     from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.survivors import Survivor
@@ -25,8 +29,6 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.opening import ClusterContext, LockedContext
     from etcdpilot.workflows.selected import SelectedCluster
     from etcdpilot.workflows.survivors import SurvivorCollector
-
-RECOVER_QUORUM = "recover quorum"
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,17 +85,18 @@ class SnapshotRestore:
 
 @dataclass
 class QuorumRecovery:
-    """Rebuilds a cluster that has lost its majority for good, from the surviving member whose data
-    is newest.
+    """Rebuilds a cluster that has lost its majority for good, or whose data is damaged, from the
+    member whose data loses least. `recover quorum` and `recover data` both do this.
 
-    `report` is called with progress; `show` with the survivors, the chosen one, and why the others
-    have no usable data.
+    `report` is called with progress; `show` with what the members have given, and the chosen one.
+    `base` fills the gaps of damaged data, instead of the newest backup.
     """
 
     options: RestoreOptions
     member: str | None
     report: Callable[[str], None]
-    show: Callable[[list[Survivor], Survivor, list[str]], None]
+    show: Callable[[SurvivorCollector, Survivor | None], None]
+    base: BackupInput | None = None
     gathering: SurvivorCollector | None = None
     restore: Restore | None = None
     needs_copies: bool = False
@@ -123,7 +126,7 @@ class QuorumRecovery:
     async def continues(self, context: ClusterContext) -> bool:
         """Whether an interrupted recovery goes on, instead of a new one with the present data."""
         before = unfinished(context.state)
-        if before is not None and before.started and before.verb == RECOVER_QUORUM:
+        if before is not None and before.started and before.verb in RECOVERIES:
             return await recovering.has_quorum(context)  # then only its last check is left
         return begun(context.state) is not None
 
@@ -132,13 +135,21 @@ class QuorumRecovery:
     ) -> RestoreSource:
         logs = earlier.old_logs if earlier else None
         self.needs_copies = begun(context.state) is not None
-        self.gathering = await recovering.look_for_survivors(context, self.options, logs)
+        inputs = await recovering.look_at_cluster(context)
+        self.gathering = recovering.look_for_survivors(context, inputs, self.options, logs)
+        self.gathering.base = self.base
+        self.gathering.open_store = lambda: store_of(context.wanted, context.state.root)
         async for doing in self.gathering.gather():
             self.report(doing)
         if earlier is not None:
             self.gathering.include(earlier)
-        chosen = recovering.chosen_of(self.gathering, self.member)
-        self.show(self.gathering.found, chosen, self.gathering.failed)
+        try:
+            recovering.require_no_majority(self.gathering, inputs, self.options, logs)
+            chosen = recovering.chosen_of(self.gathering, self.member)
+        except EtcdpilotError:
+            self.show(self.gathering, None)
+            raise
+        self.show(self.gathering, chosen)
         newer = dict(logs.ahead) if logs else {}
         lost = recovering.accepted_loss(self.gathering, chosen, self.member, self.options, newer)
         old_id = logs.cluster_id if logs else context.identity.cluster_id

@@ -8,15 +8,17 @@ import json
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TextIO
 
+from etcdpilot.backups.unpacking import BackupInput, unpacked
 from etcdpilot.files.writing import NO_ROOM, no_room
 from etcdpilot.libs.salvage.places import DataPlaces, find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 
 SHOWN_KEYS = 10
 
@@ -37,6 +39,23 @@ class SalvagedFile:
     out: Path
     keys: Path | None
     first_doubtful: tuple[bytes, ...]
+
+
+async def salvage_unpacked(order: SalvageOrder) -> SalvagedFile:
+    """Its path may be compressed or an archive. Messages name that, and not the temporary copy."""
+    async with unpacked(BackupInput(order.path, str(order.path)), may_be_noise=True) as found:
+
+        def named(text: str) -> str:
+            return text.replace(str(found.path), found.name)
+
+        try:
+            saved = salvage_to_file(replace(order, path=found.path))
+        except EtcdpilotError as error:
+            error.what, error.why = named(error.what), named(error.why)
+            raise
+    damage = tuple(replace(each, file=named(each.file)) for each in saved.result.damage)
+    notes = (*found.notes, *map(named, saved.result.notes))
+    return replace(saved, result=replace(saved.result, damage=damage, notes=notes))
 
 
 def salvage_to_file(order: SalvageOrder) -> SalvagedFile:

@@ -23,7 +23,8 @@ from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state import observation
 from etcdpilot.observing.found_members import ASK_RELEASE
 from tests.simulation.world import raft
-from tests.simulation.world.machine import UNITS, Data, File, Service, StartFailed, Unit
+from tests.simulation.world.machine import PANIC, UNITS, Data, File, Service, StartFailed, Unit
+from tests.simulation.world.salvage import DAMAGED
 
 GIB = 1 << 30
 KEPT = ".before-etcdpilot"
@@ -74,8 +75,11 @@ class MemoryHost:
 
     async def run(self, doing, script, *arguments, **_):
         await self.open()
-        if script == EXAMINE:  # its files are not simulated, and its log is in the answer to `look`
-            return b""
+        if script == EXAMINE:  # its files are not simulated, and of its log only a panic
+            is_damaged = any(
+                x and x.is_damaged for at, x in self.machine.data.items() if "." not in at
+            )
+            return f"log\0{PANIC}\0written\0\0".encode() if is_damaged else b""
         if script == SEND:
             return sent_files(self.machine, *arguments)
         if script == ASK_RELEASE:
@@ -284,6 +288,8 @@ class MemoryHost:
         for name in ("snap", "wal"):
             (into / "member" / name).mkdir(parents=True, mode=0o700)
         (into / "member/snap/db").write_bytes(self.world.database(data.store, "survivor"))
+        if data.is_damaged:
+            (into / "member/snap" / DAMAGED).touch()
 
     async def prepare_data(self, restoration):
         async with self.changing("restoring a snapshot") as machine:

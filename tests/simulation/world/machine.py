@@ -10,6 +10,7 @@ from tests.simulation.world.store import Store
 from tests.simulation.world.tls import Party
 
 UNITS = "/etc/systemd/system"
+PANIC = "panic: freepages: failed to get all reachable pages"
 RESTART_SECONDS = 5.0
 
 
@@ -33,6 +34,7 @@ class Data:
     store: Store
     size: int = 0  # of its database, if that is more than is in use
     source: str = ""  # of a restore: `backup`, or `survivor`
+    is_damaged: bool = False  # a page of its database; its WAL has every write
 
     @property
     def identity(self):

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 from tests.simulation.world import raft
 from tests.simulation.world.database import database_of, sealed
-from tests.simulation.world.machine import RESTART_SECONDS, File, Machine, StartFailed
+from tests.simulation.world.machine import PANIC, RESTART_SECONDS, File, Machine, StartFailed
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.time import EPOCH
 
@@ -122,6 +122,8 @@ class World:
             if machine.data.get(path) is None:
                 machine.data[path] = raft.new_data(process, self.processes, self.now)
             process.data = machine.data[path]
+            if process.data.is_damaged:
+                raise StartFailed(PANIC)
             if process.line < process.store.line:
                 raise StartFailed(
                     "invalid downgrade; server version is lower than determined cluster version"

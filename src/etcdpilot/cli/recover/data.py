@@ -1,66 +1,132 @@
-"""`recover data`: writes a sound snapshot from damaged data."""
+"""`recover data`: salvages damaged data, of a whole cluster or into a snapshot."""
 
 from __future__ import annotations
 
+import asyncio
 import sys
+from collections.abc import Mapping
+from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.recoveries import ACCEPT_DATA_LOSS, MEMBER, recover_cluster
+from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.reports.survivors import RECOVER_DATA
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.salvaging import SalvagedFile, SalvageOrder
 
 NEW_FILE = click.Path(dir_okay=False, path_type=Path)
 
 
 @click.command()
 @shared(FILE, OUTPUT)
-@click.argument("path", type=click.Path(path_type=Path, readable=False))
-@click.option(
-    "--out", required=True, type=NEW_FILE, help="The snapshot to write. It must not exist."
-)
+@click.argument("path", type=click.Path(path_type=Path, readable=False), required=False)
+@click.option("--out", type=NEW_FILE, help="With PATH: the snapshot to write. It must not exist.")
 @click.option(
     "--base",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="An older backup of the same cluster. With the WAL, it can replace all that is damaged.",
+    metavar="FILE|NAME|latest",
+    help="An older backup of the same cluster. With the WAL, it can replace all that is damaged.  "
+    "[default without PATH: the newest backup]",
 )
 @click.option(
     "--wal-dir",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
-    help="The WAL of the member, if it is not in PATH.",
+    help="With PATH: the WAL of the member, if it is elsewhere.",
 )
 @click.option(
     "--keys",
     type=NEW_FILE,
-    help="List every key as certain or doubtful in this file, as JSON lines.  [default: OUT.keys.jsonl, if a key is doubtful]",
+    help="With PATH: list every key as certain or doubtful in this file, as JSON lines.  "
+    "[default: OUT.keys.jsonl, if a key is doubtful]",
 )
 @click.option(
     "--committed-only",
     is_flag=True,
-    help="Leave out entries without a commit mark in the WAL. They may have been acknowledged.",
+    help="With PATH: leave out entries without a commit mark in the WAL. They may have been acknowledged.",
 )
+@LOST
+@MEMBER
+@ACCEPT_DATA_LOSS
+@KEEP_REVISIONS
+@CONFIRMED
+@MEANT
+@shared(EVENTS, DIFF)
 def data(
     call: Invocation,
-    path: Path,
-    out: Path,
-    base: Path | None,
+    path: Path | None,
+    out: Path | None,
+    base: str | None,
     wal_dir: Path | None,
     keys: Path | None,
     committed_only: bool,
+    lost: tuple[str, ...],
+    member: str | None,
+    accept_data_loss: bool,
+    keep_revisions: bool,
+    meant: str | None,
 ) -> None:
-    """Write a sound snapshot from a damaged data directory or database file, using its intact pages
-    and its WAL. Needs no cluster and no etcd, and never changes PATH.
+    """Salvage damaged data, using its intact pages and its WAL. Says what is damaged, which keys
+    are certain, and which revisions are lost.
 
-    Says what is damaged, which keys are certain, and which revisions are lost. Exits with 1 if the
+    Without PATH, examines copies of the data of all members, and restores the cluster from the best
+    result. The old data is renamed. Refused if enough members can still form a quorum.
+
+    PATH is a data directory or a database file, also in an archive. The result is written to --out
+    as a snapshot. That needs no cluster and no etcd, and never changes PATH. Exits with 1 if the
     snapshot was written, but may lack something.
     """
-    from etcdpilot.console.salvage import salvaged_file_document, salvaged_file_text
-    from etcdpilot.workflows.salvaging import SalvageOrder, salvage_to_file
+    of_file = {
+        "--out": out,
+        "--wal-dir": wal_dir,
+        "--keys": keys,
+        "--committed-only": committed_only,
+    }
+    of_cluster = {"--lost": lost, "--member": member, "--keep-revisions": keep_revisions}
+    if path is None:
+        from etcdpilot.workflows.recovering import RestoreOptions
 
-    saved = salvage_to_file(SalvageOrder(path, out, base, wal_dir, keys, not committed_only))
+        refuse_options(of_file, "needs PATH, the data to read")
+        options = RestoreOptions(RECOVER_DATA, lost, keep_revisions, accept_data_loss)
+        recover_cluster(call, options, member, meant, base)
+        return
+    from etcdpilot.console.salvage import salvaged_file_document, salvaged_file_text
+    from etcdpilot.workflows.salvaging import SalvageOrder
+
+    refuse_options(of_cluster, "is for the members of a cluster, and cannot be used with PATH")
+    if out is None:
+        raise SpecError(
+            "The option --out is missing: where should the snapshot be written?",
+            remedy=Remedy(Command("recover data {} --out salvaged.db", path, again=True)),
+        )
+    order = SalvageOrder(path, out, None, wal_dir, keys, not committed_only)
+    saved = asyncio.run(to_file(call, order, base))
     click.echo(
         documents.dump(salvaged_file_document(saved))
         if call.wants_json
         else salvaged_file_text(saved)
     )
     sys.exit(0 if saved.result.is_complete else 1)
+
+
+def refuse_options(given: Mapping[str, object], why: str) -> None:
+    for name in (name for name, value in given.items() if value):
+        raise SpecError(f"The option {name} {why}.")
+
+
+async def to_file(call: Invocation, order: SalvageOrder, base: str | None) -> SalvagedFile:
+    from etcdpilot.console.backup_stores import Finder
+    from etcdpilot.workflows.salvaging import salvage_unpacked
+
+    finder = Finder(call.file, call.state, None)
+    async with finder.snapshot(base) if base else nullcontext() as backup:
+        if backup is not None and not backup.path.exists():
+            raise SpecError(f"The snapshot {backup.name} does not exist.")
+        return await salvage_unpacked(replace(order, base=backup.path if backup else None))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from pathlib import Path
 
 from etcdpilot.libs.wal.frames import (
     ENTRY,
@@ -56,19 +55,3 @@ def read_log(content: bytes) -> WalSummary:
         elif kind == STATE:
             log.term, log.vote, log.committed = number(data, 1), number(data, 2), number(data, 3)
     return log
-
-
-def has_all_entries_after(directory: Path, index: int) -> bool:
-    """Whether the log has every entry from the one after `index` to its end. It has a gap where the
-    leader has sent a snapshot instead."""
-    needed = 0  # the first entry of the later files
-    for path in sorted(directory.glob("*.wal"), reverse=True):
-        log = read_log(path.read_bytes())
-        if log.last_entry + 1 < needed or (not needed and log.position[1] > log.last_entry):
-            return False
-        if not log.last_entry:
-            continue
-        if log.unbroken_from <= index + 1:
-            return True
-        needed = log.unbroken_from
-    return False

@@ -9,7 +9,9 @@ IS_DOWN = "The member stays down, so the cluster tolerates one failure less."
 BY_QUORUM = (
     "If the other members have a quorum: "
     + Command("member replace NAME")
-    + ". Otherwise bring them back first. The finding has the steps for your case. Never delete the data."
+    + ". Otherwise bring them back first. If too few have sound data: "
+    + Command("recover data")
+    + ". The finding has the steps for your case. Never delete the data."
 )
 
 START_CODES: dict[str, Explanation] = {
@@ -66,7 +68,7 @@ START_CODES: dict[str, Explanation] = {
     "DATA-016": Explanation(
         "The database of a member is damaged or missing",
         "`member/snap/db` has an invalid page, is cut off, is gone, or is older than the last raft snapshot.",
-        "etcd panics at every start. If the WAL still has every write, etcd can build the database again.",
+        "etcd panics at every start. Its intact pages and the WAL often still have every write.",
         BY_QUORUM,
     ),
     "DATA-017": Explanation(

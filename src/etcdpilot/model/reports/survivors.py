@@ -3,18 +3,21 @@ reach."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restoring import RestoreSource
+from etcdpilot.model.units import plural
+
+RECOVERIES = RECOVER_QUORUM, RECOVER_DATA = "recover quorum", "recover data"
+MOST_RANGES = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """One member's data as a snapshot. `term` and `index` are those of the last entry in its raft
-    log. If only its database could be read, they are those of the last entry that it applied; etcd
-    3.4 does not store that term, which is 0 then."""
+    """One member's data as a snapshot. `term` and `index` are those of the last raft entry in it.
+    If only its database could be read, the term may be 0: etcd 3.4 does not store it."""
 
     name: str
     running: bool
@@ -22,10 +25,32 @@ class Survivor:
     index: int
     source: RestoreSource
     note: str = ""
+    is_exact: bool = True  # the cluster once had exactly these keys
+    certain: int | None = None  # keys; None if they were not counted
+    doubtful: int = 0
+    lost: tuple[tuple[int, int], ...] = ()  # ranges of revisions, with both ends
+    base: str = ""  # what has filled the gaps of its own data
+    is_committed: bool = True  # False: its last entries have no commit mark
+    are_values_checked: bool = True  # by a checksum or the WAL
+
+    @property
+    def revisions_kept(self) -> int:
+        return self.source.revision - sum(last - first + 1 for first, last in self.lost)
 
 
-def losses(chosen: Survivor, logs: Mapping[str, LogEnd]) -> Iterator[str]:
-    """What a recovery from `chosen` lacks of these logs, a sentence for each."""
+def losses(
+    chosen: Survivor, logs: Mapping[str, LogEnd], voters: Collection[str] = ()
+) -> Iterator[str]:
+    """What a recovery from `chosen` lacks, a sentence for each."""
+    if chosen.lost:
+        ranges = [str(a) if a == b else f"{a} to {b}" for a, b in chosen.lost[:MOST_RANGES]]
+        more = ", and more" if chosen.lost[MOST_RANGES:] else ""
+        yield f"The data of {chosen.name} lacks writes of these revisions: {', '.join(ranges)}{more}."
+    if not chosen.is_exact:
+        yield (
+            f"The data of {chosen.name} has gaps: keys may be missing, and {plural(chosen.doubtful, 'key')} in it may be "
+            "outdated, or may have been deleted."
+        )
     for name, log in logs.items():
         if log.goes_beyond(chosen):
             count = log.index - chosen.index
@@ -34,11 +59,33 @@ def losses(chosen: Survivor, logs: Mapping[str, LogEnd]) -> Iterator[str]:
                 f"The data of {chosen.name} ends at raft index {chosen.index}, but the WAL of {name} goes up to index "
                 f"{log.index}: the writes in {lost} are missing."
             )
-        elif not log.is_certain:
+        elif not log.is_certain and not has_majority(logs, voters):
             yield (
                 f"The data of {chosen.name} ends at raft index {chosen.index}, and the WAL of {name} cannot be read to "
                 "its end: later writes may be missing."
             )
+
+
+def has_majority(logs: Mapping[str, LogEnd], voters: Collection[str]) -> bool:
+    """Every acknowledged write is in one log of any majority. If so many can be read to their end,
+    the others hide none."""
+    return 2 * sum(log.is_certain for name, log in logs.items() if name in voters) > len(voters)
+
+
+def loses_least(survivors: Iterable[Survivor]) -> Survivor:
+    """Exact data, unless data with gaps has more writes. A member that was down for a month is
+    sound, but worse than one that lacks a page."""
+    found = tuple(survivors)
+    exact = tuple(each for each in found if each.is_exact)
+    candidates = [most_advanced(exact)] if exact else []
+    candidates += (each for each in found if not each.is_exact)
+    return max(candidates, key=lambda x: (x.revisions_kept, x.is_exact, x.certain or 0))
+
+
+def may_be_base(base: Survivor, log: LogEnd) -> bool:
+    """Whether `log` is known to continue this data. The last entries of a former leader may have
+    been replaced by those of a later term."""
+    return base.is_exact and (base.is_committed or base.term == log.term)
 
 
 def most_advanced(survivors: tuple[Survivor, ...]) -> Survivor:

@@ -93,6 +93,12 @@ class DataObservation:
     prepared: str = ""  # the mark of a restore whose data is ready next to it
     snapshot_index: int = 0  # of its newest raft snapshot, from which a start reads the log
     blank: bool = False  # its log has no entry and no vote
+    lacks_wal: bool = False  # it has the folder `member`, but no WAL file
+
+    @property
+    def has_files(self) -> bool:
+        """Of a member, whether or not that can start with them."""
+        return self.has_member or self.lacks_wal
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,6 +56,7 @@ TABLE: dict[str, tuple[Admission, ...]] = {
     "pki rescue":         (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  GO_ON,  REFUSE, GO_ON),
     "restore":            (ALLOW,  ALLOW,  GO_ON,  GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW),
     "recover quorum":     (ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW),
+    "recover data":       (ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW),
     "down":               (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW),
     "destroy":            (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  GO_ON,  ALLOW),
 }

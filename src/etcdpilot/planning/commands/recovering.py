@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import MemberState
 from etcdpilot.planning.checks.data import lost_data
 
 
@@ -25,7 +27,8 @@ class Survivors:
 
 def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
     """Running members, and stopped ones with data of this cluster. One that has missed an earlier
-    restore is none of them, however far its log goes."""
+    restore is none of them, however far its log goes. Without the beginning of its WAL, a member
+    may be one."""
     hosts = {
         name: host
         for name, host in inputs.observed.reachable.items()
@@ -36,8 +39,8 @@ def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
         name
         for name, host in hosts.items()
         if not host.runs
-        and host.data.has_member
-        and host.data.cluster_id == inputs.recorded.cluster_id
+        and host.data.has_files
+        and host.data.cluster_id in (inputs.recorded.cluster_id, "")
     )
     return Survivors(running, stopped)
 
@@ -76,14 +79,21 @@ def nothing_to_recover(inputs: PlanningInput) -> Refusal:
     )
 
 
-def quorum_refusals(inputs: PlanningInput, lost: tuple[str, ...]) -> Iterator[Refusal]:
-    """Refused if the cluster has a quorum or may get it back, or if no member has data."""
+def voters_of(inputs: PlanningInput) -> frozenset[str]:
+    return inputs.observed.membership.voters or frozenset(dict(inputs.recorded.member_ids))
+
+
+def again(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> Command:
+    gone = dict.fromkeys((*lost, *inputs.observed.unreachable))
+    return replace(Command.recorded(verb), again=True).option("--lost", *gone)
+
+
+def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> Iterator[Refusal]:
+    """Refused if the cluster has a quorum, if a host may be back soon, or if no member has data."""
     observed = inputs.observed
     if observed.membership.quorum.holds:
-        yield nothing_to_recover(inputs)
+        yield still_has_quorum(inputs) if verb == RECOVER_DATA else nothing_to_recover(inputs)
         return
-    gone = dict.fromkeys((*lost, *observed.unreachable))
-    recover = Command("recover quorum", again=True).option("--lost", *gone)
     for name, why in observed.unreachable.items():
         if name not in lost:
             yield Refusal(
@@ -91,36 +101,74 @@ def quorum_refusals(inputs: PlanningInput, lost: tuple[str, ...]) -> Iterator[Re
                 why,
                 Remedy(
                     "Start the host. If its machine is gone for good, pass --lost:",
-                    recover,
+                    again(inputs, verb, lost),
                 ),
                 "I18",
             )
-    survivors = find_survivors(inputs, lost)
-    voters = observed.membership.voters or frozenset(dict(inputs.recorded.member_ids))
-    have = [name for name in survivors.members if name in voters - lost_data(inputs).keys()]
-    if voters and len(have) > len(voters) // 2:
-        # An interrupted change may have removed these already.
-        leaving = [name for name in have if name not in inputs.wanted.names]
-        yield Refusal(
-            f"{listed(tuple(have))} still have their data, and they are a majority.",
-            f"{len(have)} of {len(voters)} voters; {len(voters) // 2 + 1} are needed. If they start, no data is lost.",
-            Remedy(
-                "Start them:",
-                Command("apply"),
-                Remedy(
-                    f"If {listed(tuple(leaving))} cannot take part any more, continue with the others:",
-                    recover.option("--lost", *leaving),
-                )
-                if 0 < len(leaving) < len(have)
-                else "",
-                "If the data of one is damaged, leave it out:",
-                recover.plus("--lost NAME"),
-            ),
-            "I2",
-        )
-    if not survivors.members:
+    if not find_survivors(inputs, lost).members:
+        gone = dict.fromkeys((*lost, *observed.unreachable))
         yield Refusal(
             f"No member of {inputs.wanted.name} has data left.",
             "No host that can be reached has data of this cluster.",
             Remedy("Restore the newest backup:", Command("restore latest").option("--lost", *gone)),
         )
+
+
+def still_has_quorum(inputs: PlanningInput) -> Refusal:
+    """The quorum has every acknowledged write, and replacing a member stops nothing."""
+    membership = inputs.observed.membership
+    down = (
+        x.name for x in inputs.wanted.members if membership.state_of(x.name) is MemberState.DOWN
+    )
+    remedy = Remedy(
+        "To check the data of the members:",
+        Command("doctor --deep"),
+        "If the data of most members is damaged although they run, stop them, and run this again:",
+        Command("down"),
+    )
+    if name := next(down, None):
+        remedy = Remedy(
+            f"If the data of {name} is damaged, replace it. It copies the data from the others:",
+            Command("member replace {}", name),
+        )
+    return replace(nothing_to_recover(inputs), remedy=remedy)
+
+
+def majority_refusal(
+    inputs: PlanningInput, verb: str, lost: tuple[str, ...], damaged: Collection[str]
+) -> Refusal | None:
+    """If enough members can start with their data. `damaged`: those that cannot."""
+    voters, hosts = voters_of(inputs), inputs.observed.reachable
+    able = voters - lost_data(inputs).keys() - set(damaged)
+    have = [
+        name
+        for name in find_survivors(inputs, lost).members
+        if name in able and (hosts[name].runs or hosts[name].data.cluster_id)
+    ]
+    if not voters or len(have) <= len(voters) // 2:
+        return None
+    # An interrupted change may have removed these already.
+    leaving = [name for name in have if name not in inputs.wanted.names]
+    recover = again(inputs, verb, lost)
+    replacements = [Command("member replace {}", x) for x in damaged if x in inputs.wanted.names]
+    return Refusal(
+        f"{listed(tuple(have))} still have their data, and they are a majority."
+        if len(have) > 1
+        else f"{have[0]} still has its data, and no damage was found in it.",
+        f"{len(have)} of {len(voters)} voters; {len(voters) // 2 + 1} are needed. If they start, no data is lost.",
+        Remedy(
+            "Start them:",
+            Command("apply"),
+            Remedy("Then replace those with damaged data:", *replacements) if replacements else "",
+            Remedy(
+                f"If {listed(tuple(leaving))} cannot take part any more, continue with the others:",
+                recover.option("--lost", *leaving),
+            )
+            if 0 < len(leaving) < len(have)
+            else "",
+            Remedy("If one of them cannot be started, leave it out:", recover.plus("--lost NAME"))
+            if len(have) > 1
+            else "",
+        ),
+        "I2",
+    )

@@ -173,7 +173,7 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
     if changes := changed_files(unplaced, inputs):
         yield WriteFiles(tuple(changes.items()), because=inputs.because)
     for name in (*unplaced, *leaving):
-        if observed.reachable[name].data.has_member:
+        if observed.reachable[name].data.has_files:
             yield set_aside(inputs.wanted, name, inputs.because)
     if unplaced:
         yield ActivateRestoredData(unplaced)
@@ -272,6 +272,8 @@ def data_of_others(inputs: RestoreInput) -> Iterator[Refusal]:
         inputs.restore.cluster_id,
         *(each.cluster_id for each in inputs.recorded.former),
     }
+    if inputs.wanted.adopted:  # no marker yet, and a damaged WAL does not tell its cluster
+        known.add("")
     for name in inputs.restore.members:
         host = inputs.observed.reachable.get(name)
         if host is None:

@@ -1,0 +1,118 @@
+"""What `recover quorum` and `recover data` share: options, and the table of the members' data."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import nullcontext
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console.advice import say
+from etcdpilot.console.backup_stores import Finder
+from etcdpilot.console.dialog import Terminal
+from etcdpilot.console.restores import after_text, confirm_restore
+from etcdpilot.console.salvage import UNCHECKED
+from etcdpilot.console.text import clean, columns
+from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
+
+if TYPE_CHECKING:
+    from etcdpilot.console.invocation import Invocation
+    from etcdpilot.workflows.recovering import RestoreOptions
+    from etcdpilot.workflows.survivors import SurvivorCollector
+
+MEMBER = click.option(
+    "--member",
+    default=None,
+    help="Remaining member whose data is used.  [default: the one that loses least]",
+)
+ACCEPT_DATA_LOSS = click.option(
+    "--accept-data-loss",
+    is_flag=True,
+    help="Continue although the remaining members have writes that cannot be recovered.",
+)
+
+
+def recover_cluster(
+    call: Invocation,
+    options: RestoreOptions,
+    member: str | None,
+    meant: str | None,
+    base: str | None = None,
+) -> None:
+    """`base`: a file, or the name of a backup."""
+    from etcdpilot.workflows.restore import QuorumRecovery, completed_restore, recover_quorum
+
+    def report(doing: str) -> None:
+        if call.prints_text:
+            click.echo(clean(f"… {doing}"))
+
+    def show(gathering: SurvivorCollector, best: Survivor | None) -> None:
+        if call.prints_text:
+            click.echo(survivors_text(gathering, best))
+
+    async def recover() -> None:
+        finder = Finder(call.file, call.state, None)
+        async with finder.snapshot(base) if base else nullcontext() as backup:
+            recovery = QuorumRecovery(options, member, report, show, backup)
+            await recover_quorum(chosen, recovery, terminal)
+
+    chosen = call.select_cluster()
+    terminal = Terminal(confirm_restore(meant, yes=call.yes), call.format)
+    asyncio.run(recover())
+    if call.prints_text:
+        say(after_text(chosen.wanted, completed_restore(chosen.state)))
+
+
+def compared(other: Survivor, chosen: Survivor | None) -> str:
+    if chosen is None or other is chosen:
+        return "used" if chosen else ""
+    if not other.is_exact:
+        return "has gaps"
+    behind = chosen.source.revision - other.source.revision
+    if behind >= 0:
+        return f"{behind} revisions behind"
+    if loses_least((other, chosen)) is chosen:
+        return "its newest writes were never acknowledged"
+    return f"{-behind} revisions ahead"  # the user has chosen with --member
+
+
+def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str:
+    """What each member would give, what is damaged, and a warning about writes that may be lost."""
+    found = sorted(gathering.found, key=lambda each: each.name)
+    head = ("member", "", "data", "raft index", "revision", "certain keys", "doubtful", "")
+    rows = [
+        (
+            each.name,
+            "runs" if each.running else "is down",
+            "damaged" if each.name in gathering.damage else "sound",
+            str(each.index),
+            str(each.source.revision),
+            "all" if each.certain is None else str(each.certain),
+            str(each.doubtful),
+            compared(each, chosen),
+        )
+        for each in found
+    ]
+    notes = [f"{name}: {each}." for name, damage in gathering.damage.items() for each in damage]
+    notes += [f"{each.name}: its log was applied to {each.base}." for each in found if each.base]
+    notes += [f"{name}: {why}" for name, why in gathering.failed.items()]
+    if chosen is not None and chosen.note:
+        notes.append(f"{chosen.name}: {chosen.note}")
+    if chosen is not None and chosen.name in gathering.damage and not chosen.are_values_checked:
+        notes.append(UNCHECKED)
+    lines = ["", columns(head, rows), ""] if rows else [""]
+    lines += [clean(f"! {each}") for each in notes]
+    logs, voters = gathering.logs | gathering.logs_left_out, gathering.old.voters
+    if chosen is not None and has_majority(logs, voters):
+        if not any(losses(chosen, logs, voters)):
+            lines.append(
+                f"The data of {chosen.name} has every write that is in the WALs of the members."
+            )
+    elif chosen is not None:
+        lines.append(
+            f"Writes that were acknowledged after raft index {chosen.index} but did not reach {chosen.name} are lost. "
+            f"It is not possible to find out how many. If you have a backup with a revision above {chosen.source.revision}, "
+            "restore it instead."
+        )
+    return "\n".join([*lines, ""])
