@@ -85,6 +85,8 @@ from etcdpilot.model.steps.user_steps import (
     RemoveUser,
     SaveRole,
     SaveUser,
+    SetRootPassword,
+    StartWithoutLogin,
 )
 from etcdpilot.state.restores import begun
 
@@ -186,6 +188,8 @@ class StepExecutor(StepContext):
                 | RemoveRole()
                 | EnableAuthentication()
                 | DisableAuthentication()
+                | SetRootPassword()
+                | StartWithoutLogin()
             ):
                 return users.change_users(step, self)
             case _:

@@ -12,6 +12,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, assert_never
 
+from etcdpilot.applying import root_password
 from etcdpilot.applying.consumers import read_settings_file
 from etcdpilot.etcd.errors import Denied, NotFound, Rejected
 from etcdpilot.hosts.consumer_host import open_consumer
@@ -26,6 +27,8 @@ from etcdpilot.model.steps.user_steps import (
     RemoveUser,
     SaveRole,
     SaveUser,
+    SetRootPassword,
+    StartWithoutLogin,
     UserStep,
 )
 from etcdpilot.rendering.consumer_commands import check_command, stopped_command
@@ -61,6 +64,10 @@ def change_users(step: UserStep, context: StepContext) -> Awaitable[None] | Asyn
             return enable(step, context)
         case DisableAuthentication():
             return auth_of(context).disable()
+        case SetRootPassword():
+            return root_password.set_password(step, context)
+        case StartWithoutLogin():
+            return root_password.start(step, context)
         case _:
             assert_never(step)
 

@@ -31,9 +31,11 @@ READY = "it runs and waits for the other members"
 KEPT_OUT_STANDS = 15.0  # for a running member, because a peer that rejects it may be restarting with new certificates
 
 
-async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
+async def answers(
+    names: tuple[str, ...], context: StepContext, *, refusal_counts: bool = False
+) -> AsyncIterator[str]:
     """Wait until all of them answer a linearizable read (a learner: any read), and are in one
-    cluster."""
+    cluster. `refusal_counts`: it is enough that they refuse the login."""
     began, pause = context.clock.monotonic(), FIRST_PAUSE
     known_since: float | None = None
     for_data: float | None = None
@@ -49,11 +51,13 @@ async def answers(names: tuple[str, ...], context: StepContext) -> AsyncIterator
                 else ask(context.connection, STARTING_SECONDS)
             )
             silent = [name for name in names if not isinstance(observed.status(name), Known)]
+            if refusal_counts:
+                silent = [name for name in silent if name not in observed.refusing]
             if not silent:
                 require_one_cluster(names, observed, context)
                 context.note_observation(observed)
                 return
-            require_login(observed.refusing.items())
+            require_login(() if refusal_counts else observed.refusing.items())
             now = context.clock.monotonic()
             why.ask(silent)
             if why.is_told():

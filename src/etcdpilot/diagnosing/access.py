@@ -9,10 +9,13 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, statuses_of
 from etcdpilot.diagnosing.hosts import looked_at
 from etcdpilot.diagnosing.membership import is_local
 from etcdpilot.diagnosing.options import is_on, options_of
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import LoginRefused
+
+IF_LOST = Remedy("If the password of root is lost:", Command("recover password"))
 
 
 def open_to_every_client(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -98,13 +101,15 @@ def denied(evidence: ClusterEvidence) -> Iterator[Finding]:
     reasons = {each.denied.why: each.denied.remedy for each in evidence.members if each.denied}
     refused = refused_login(evidence)
     for why, remedy in reasons.items():
+        is_ours = evidence.managed and Remedy(remedy).commands
+        advice = remedy if is_ours else Remedy(remedy + " For example: --user root", IF_LOST)
         yield Finding(
             "AUTH-004",
             Severity.ERROR,
             CLUSTER,
             why,
             "The members run, but this client is not allowed to read their state.",
-            refused.remedy if refused else remedy + " For example: --user root",
+            refused.remedy if refused else advice,
         )
 
 

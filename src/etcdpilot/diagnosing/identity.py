@@ -171,10 +171,13 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
             "Start the members that are down. If all run, their logs say why they elect no leader.",
             keep,
         )
+    others = [name for name, each in voters.items() if each is not Standing.NEVER_STARTED]
+    if len(others) == 1 < len(voters):
+        return only_member_again(others[0], evidence, is_serving=bool(answering))
     if not evidence.managed:
         start = f"Start {listed(stopped)}." if stopped else "Start the other members."
-        last = without_hosts(voters, answering)
-        if evidence.manager.owns_members and Standing.NEVER_STARTED not in voters.values():
+        last = without_hosts(answering)
+        if evidence.manager.owns_members:
             gone = "Only if most machines are gone for good, do the following."
             last = Remedy(gone, evidence.manager.recovery)
         return Remedy(f"{start} That loses nothing. {keep}".strip(), last)
@@ -207,17 +210,27 @@ def why_stopped(name: str, evidence: ClusterEvidence) -> str:
     return host.cause if host else ""
 
 
-def without_hosts(voters: dict[str, Standing], answering: tuple[str, ...]) -> Remedy:
-    """If the others do not come back. A member that never started has acknowledged nothing, so the
-    only other voter has every write."""
-    others = [name for name, each in voters.items() if each is not Standing.NEVER_STARTED]
-    backup = "First save a backup: " + Command("backup save before-recovery.db")
-    if len(others) == 1 < len(voters):
-        return Remedy(
-            f"If that is not possible, make {others[0]} the only member again. It has every write.",
-            backup if answering else "First copy its data directory.",
-            "Then restart it once with the option `--force-new-cluster`, and again without it.",
-        )
+def only_member_again(name: str, evidence: ClusterEvidence, *, is_serving: bool) -> Remedy:
+    """A member that never started has acknowledged nothing, so the only other voter has every
+    write."""
+    from etcdpilot.diagnosing.by_hand import alone_again
+
+    alone = f"make {name} the only member again. It has every write"
+    if evidence.managed:
+        return Remedy(f"To get the quorum back, {alone}:", Command("recover quorum"))
+    first = f"Start the new member, if its address is right. Otherwise {alone}."
+    if evidence.manager.owns_members:
+        return Remedy(first, evidence.manager.recovery)
+    member = next(each for each in evidence.members if each.name == name)
+    return Remedy(
+        first,
+        "First save a backup: " + Command("backup save before-recovery.db") if is_serving else "",
+        alone_again(member, evidence, is_saved=is_serving),
+    )
+
+
+def without_hosts(answering: tuple[str, ...]) -> Remedy:
+    """If the others do not come back."""
     if answering:
         return (
             "If most machines are gone for good, save a backup of what is left, and restore a new cluster "

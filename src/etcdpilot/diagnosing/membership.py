@@ -289,7 +289,7 @@ def never_started(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{costs}Until it starts or is removed, no other member can join.",
             "Start it if its address is right. Otherwise remove it: " + remove
             if quorum.holds or not member.is_voter
-            else "Start it if its address is right. Without a quorum, etcd cannot remove it.",
+            else "Start it if its address is right. Without a quorum, etcd cannot remove it: see CLU-003.",
         )
 
 
@@ -408,7 +408,7 @@ def few_voters(evidence: ClusterEvidence) -> Iterator[Finding]:
             "With three members, one may fail.",
             "Add two members: " + Command("member add NAME HOST"),
         )
-    elif quorum.voters and quorum.voters % 2 == 0:
+    elif quorum.holds and quorum.voters % 2 == 0:  # otherwise, no member can join or leave
         tolerance = quorum.voters - quorum.needed
         yield Finding(
             "CLU-005",

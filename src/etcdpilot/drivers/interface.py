@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
+from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.starts import StartQuestion
@@ -80,6 +81,11 @@ class Driver(ABC):
     @abstractmethod
     async def remove(self, files: tuple[str, ...]) -> None:
         """Remove what etcdpilot has installed for it, but not its data. Can be repeated."""
+
+    @abstractmethod
+    def standing_in(self, stand_in: StandIn) -> AbstractAsyncContextManager[None]:
+        """Stop it, and run this etcd with its data for the time of the block. Afterwards the
+        member is started again, but not waited for."""
 
     # Its data.
 

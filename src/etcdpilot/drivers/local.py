@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
-from collections.abc import Iterable, Mapping
-from contextlib import AbstractAsyncContextManager, suppress
+from collections.abc import AsyncIterator, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.listening import listening_here
+from etcdpilot.hosts.stand_in import StandIn, running_here
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import SpecError
@@ -66,6 +67,15 @@ class LocalDriver(HostDriver):
             return None
         release = self.wanted.version if binaries == self.member.paths.bin else None
         return LastRun(release or version_of(Path(binaries) / "etcd"), programs=binaries)
+
+    @asynccontextmanager
+    async def standing_in(self, stand_in: StandIn) -> AsyncIterator[None]:
+        await self.stop()
+        try:
+            async with running_here(self.name, stand_in):
+                yield
+        finally:
+            await self.start()
 
     async def data_size(self) -> int:
         total = 0

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import listening, v2_store
+from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT, StandIn, arguments
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileToWrite
@@ -53,6 +54,13 @@ class SystemdDriver(HostDriver):
     async def configured_run(self) -> LastRun | None:
         return None
 
+    @asynccontextmanager
+    async def standing_in(self, stand_in: StandIn) -> AsyncIterator[None]:
+        host, unit = await self.hosts.ssh(self.name), f"{self.member.service.unit}.service"
+        doing = "running a temporary etcd in place of the member"
+        async with host.shell.hold(doing, IN_PLACE_OF_UNIT, *arguments(unit, stand_in)):
+            yield
+
     async def data_size(self) -> int:
         host, directory = await self.hosts.ssh(self.name), f"{self.member.paths.data}/member/snap"
         return int(await host.shell.run("measuring its data", SIZE, directory, changes=False) or 0)
@@ -69,8 +77,8 @@ class SystemdDriver(HostDriver):
 
     @asynccontextmanager
     async def listening(self, options: Mapping[str, str]) -> AsyncIterator[None]:
-        host, arguments = await self.hosts.ssh(self.name), listening.arguments(self.trial(options))
-        async with host.shell.hold("starting a temporary etcd", listening.LISTEN, *arguments):
+        host, words = await self.hosts.ssh(self.name), listening.arguments(self.trial(options))
+        async with host.shell.hold("starting a temporary etcd", listening.LISTEN, *words):
             yield
 
     async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:

@@ -137,7 +137,7 @@ async def look_within(
         member = await ask_member(name, endpoint, client, context, within)
         if member.denied and isinstance(member.status, Unknown):
             return replace(member, status=denial(member.status.why, connection))
-        return member
+        return replace(member, denied=member.denied or missing_login(member, connection))
 
     asking = asyncio.gather(*(ask(name, way) for name, way in connection.endpoints.items()))
     given, entries, alarms = await asyncio.gather(
@@ -214,6 +214,14 @@ async def list_unless_nobody_answers(
         return Unknown("no member answers")
     finally:
         listing.cancel()
+
+
+def missing_login(member: MemberEvidence, connection: ClusterConnection) -> Unknown | None:
+    """Older releases tell their status to everybody, but etcdpilot could not take a backup."""
+    has_users = isinstance(member.gateway, Known) and member.gateway.value.auth_enabled
+    if has_users and connection.if_refused and not connection.user and member.url[:5] == "http:":
+        return Unknown("This cluster has users, and no user was given.", connection.if_refused)
+    return None
 
 
 def own_way(member: MemberEvidence, ways: Ways) -> Endpoint | None:

@@ -191,7 +191,8 @@ def password_remedy(file: Path) -> Remedy:
         f"Write the password that root has in the cluster into {file}, with mode 0600. After a restore, that is "
         "the one from the time of the backup. Then let etcdpilot keep a copy of it:",
         Command("apply"),
-        "From then on you can change the password in this file.",
+        "If the password is lost, set a new one:",
+        Command("recover password"),
     )
 
 

@@ -91,6 +91,18 @@ async def ask_whether_enabled(connection: ClusterConnection) -> bool | None:
         return None
 
 
+async def is_refused_as_root(connection: ClusterConnection) -> bool:
+    """Some releases tell their status to everybody, so that shows nothing."""
+    if not await connection.listening():
+        return False
+    try:
+        async with asyncio.timeout(DECIDING_SECONDS):
+            await connection.client().auth.users()
+    except (ClusterFailed, TimeoutError) as error:
+        return isinstance(error, Denied)
+    return False
+
+
 async def with_other_passwords(
     wanted: ClusterSpec, found: AuthObservation, connection: ClusterConnection, state: StateFolder
 ) -> tuple[str, ...]:

@@ -1,13 +1,13 @@
-"""`recover`: the commands for a lost quorum, damaged data and a full database."""
+"""`recover`: the commands for a cluster that does not work any more."""
 
 from __future__ import annotations
 
 import click
 
-from etcdpilot.cli.recover import data, nospace, quorum
+from etcdpilot.cli.recover import data, nospace, password, quorum
 from etcdpilot.console.groups import Verbs
 
 
-@click.group(cls=Verbs, commands=[data.data, nospace.nospace, quorum.quorum])
+@click.group(cls=Verbs, commands=[data.data, nospace.nospace, password.password, quorum.quorum])
 def recover() -> None:
-    """Recover from a lost quorum, damaged data or a full database."""
+    """Recover from a lost quorum, damaged data, a full database or a lost password."""

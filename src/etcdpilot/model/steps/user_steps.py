@@ -8,7 +8,8 @@ from __future__ import annotations
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.users import Grant, Login
-from etcdpilot.model.steps.step_facts import KeepsMembership, Trait
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.step_facts import KeepsMembership, OfMembers, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +135,53 @@ class DisableAuthentication(KeepsMembership):
         return "disable authentication: every client can read and write all keys"
 
 
+@dataclass(frozen=True, slots=True)
+class SetRootPassword(KeepsMembership):
+    """`through`: the member that restarts for it, if etcdpilot cannot log in."""
+
+    through: str = ""
+
+    signs = False
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return (self.through,) if self.through else ()
+
+    @property
+    def traits(self) -> Trait:
+        restart = Trait.PAUSES_MEMBER | Trait.MEETS_PEERS_AGAIN | Trait.RESTARTS | Trait.STARTS
+        return Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS | (restart if self.through else Trait.NONE)
+
+    def __str__(self) -> str:
+        how = f", which restarts {self.through} twice" if self.through else ""
+        return f"set a new password for root{how}"
+
+
+@dataclass(frozen=True, slots=True)
+class StartWithoutLogin(OfMembers):
+    """A member that refuses the login has started, too."""
+
+    members: tuple[str, ...]
+
+    traits = Trait.HARMLESS | Trait.STARTS
+    signs = False
+
+    def after(self, before: Membership) -> Membership:
+        for member in self.members:
+            before = before.with_state(member, MemberState.VOTING)
+        return before
+
+    def __str__(self) -> str:
+        return f"start {listed(self.members)}"
+
+
 UserStep = (
-    SaveRole | SaveUser | RemoveUser | RemoveRole | EnableAuthentication | DisableAuthentication
+    SaveRole
+    | SaveUser
+    | RemoveUser
+    | RemoveRole
+    | EnableAuthentication
+    | DisableAuthentication
+    | SetRootPassword
+    | StartWithoutLogin
 )

@@ -50,6 +50,7 @@ TABLE: dict[str, tuple[Admission, ...]] = {
     "member move-leader": (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
     "defrag":             (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
     "recover nospace":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
+    "recover password":   (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, ALLOW),
     "backup schedule":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
     "pki renew":          (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
     "pki rotate-ca":      (REFUSE, ALLOW,  REFUSE, REFUSE, GO_ON,  REFUSE, REFUSE, GO_ON),

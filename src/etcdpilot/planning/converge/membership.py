@@ -147,14 +147,19 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     ids = set(dict(inputs.recorded.member_ids).values())
     for name, entry in inputs.entries.items():
         if name not in ours and as_hex(entry.id) not in ids:
+            remove = Remedy(
+                Command("ctl -- member remove {}", as_hex(entry.id)),
+                "" if inputs.observed.membership.quorum.is_complete else START_FIRST,
+            )
+            if not entry.client_urls and len(inputs.entries) == 2 and not entry.is_learner:
+                remove = Remedy(Command("recover quorum"))  # it has never started, and is needed
             yield Refusal(
                 f"{name} is a member of the cluster, but etcdpilot did not add it.",
                 f"Its ID is {as_hex(entry.id)}, its peer URL {', '.join(entry.peer_urls)}; it is neither in the "
                 "cluster file nor in the state directory.",
                 Remedy(
                     "To keep it, add it to the cluster file with this peer URL. To remove it:",
-                    Command("ctl -- member remove {}", as_hex(entry.id)),
-                    "" if inputs.observed.membership.quorum.is_complete else START_FIRST,
+                    remove,
                 ),
                 "I24",
             )

@@ -1,0 +1,114 @@
+"""Gives root the password in the state directory, also if etcdpilot cannot log in."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
+
+from etcdpilot.applying.waits import answers, time_for_data
+from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
+from etcdpilot.etcd.errors import Denied
+from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.hosts.stand_in import StandIn
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, StalePlanError
+from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
+from etcdpilot.model.spec.users import ROOT, operator_user
+from etcdpilot.model.state.observation import Process
+from etcdpilot.model.steps.user_steps import SetRootPassword, StartWithoutLogin
+from etcdpilot.pki.authority import issue, make_authority
+from etcdpilot.rendering.running import running_options
+from etcdpilot.rendering.stand_in import stand_in_options
+from etcdpilot.state.users import digest_of, keep_root_password, note_login, provide_password
+
+if TYPE_CHECKING:
+    from etcdpilot.applying.context import StepContext
+    from etcdpilot.etcd.auth import Auth
+
+NAME = "stand-in.etcdpilot.invalid"
+CLOCK_ERROR = timedelta(days=1)
+AGAIN_SECONDS = 0.2
+
+
+async def start(step: StartWithoutLogin, context: StepContext) -> AsyncIterator[str]:
+    await gather_all(*(context.driver(name).start() for name in step.members))
+    try:
+        async for on in answers(step.members, context, refusal_counts=True):
+            yield on
+    except ClusterFailed as error:
+        error.advice = Remedy(
+            error.advice,
+            "If the others have a quorum, to go on with them:",
+            Command("recover password --allow-interruption"),
+        )
+        raise
+
+
+async def set_password(step: SetRootPassword, context: StepContext) -> AsyncIterator[str]:
+    """The password is kept before it is set, so that a later run can log in with it."""
+    password = provide_password(context.state, operator_user(context.wanted.encrypted))
+    keep_root_password(context.state, password, works=False)
+    if step.through:
+        yield f"running {step.through} with a CA that only this command has"
+        await set_through_stand_in(step.through, password, context)
+    else:
+        await change(password, context.connection.client().auth)
+    keep_root_password(context.state, password, works=True)
+    if context.wanted.auth is not None:
+        note_login(context.state, ROOT, digest_of(context.recorded.cluster_id, password))
+    await context.reconnect()
+    async for on in answers(step.hosts, context):
+        yield on
+
+
+async def change(password: str, auth: Auth) -> None:
+    await auth.change_password(ROOT, password)
+    try:
+        await auth.check_password(ROOT, password)
+    except Denied:
+        raise ClusterFailed(
+            "etcd does not accept the new password of root.",
+            why="The user was created with --no-password, and etcd cannot change that.",
+            remedy="Log in with a client certificate whose CN is root.",
+        ) from None
+
+
+async def set_through_stand_in(name: str, password: str, context: StepContext) -> None:
+    driver = context.driver(name)
+    process = (await driver.inspect()).process
+    if process is None:
+        raise StalePlanError(f"{name} has stopped meanwhile.", remedy="Run the same command again.")
+    stand_in, credentials = with_own_ca(process, context.clock.now())
+    endpoint = replace(context.connection.endpoints[name], secure=True, name=NAME)
+    seconds = context.wanted.abilities.start_seconds + await time_for_data(context, name)
+    async with driver.standing_in(stand_in):
+        deadline = context.clock.monotonic() + seconds
+        while True:
+            connection = ClusterConnection({name: endpoint}, credentials)
+            connection.before_change = context.connection.before_change
+            try:
+                await connection.client().auth.users()
+            except ClusterFailed:
+                if context.clock.monotonic() > deadline:
+                    raise
+            else:
+                await change(password, connection.client().auth)
+                return
+            finally:
+                await connection.close()
+            await context.clock.sleep(AGAIN_SECONDS)
+
+
+def with_own_ca(process: Process, now: datetime) -> tuple[StandIn, TlsCredentials]:
+    """The key of the CA is forgotten at once, and that of root stays in this process."""
+    begin, lifetime = now - CLOCK_ERROR, 2 * CLOCK_ERROR
+    ca = make_authority(AuthoritySpec(NAME, "etcdpilot stand-in", lifetime=lifetime), begin)
+    server = issue(ca, CertificateSpec(NAME, Purpose.SERVER, NAME, dns_names=(NAME,)), begin)
+    root = issue(ca, CertificateSpec(NAME, Purpose.CLIENT, ROOT), begin)
+    options, trusted = stand_in_options(running_options(process)), ca.certificate_pem
+    return (
+        StandIn(process, options, trusted, server.certificate_pem, server.key_pem),
+        TlsCredentials(trusted, root.certificate_pem, root.key_pem),
+    )

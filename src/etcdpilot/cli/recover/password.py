@@ -1,0 +1,43 @@
+"""`recover password`: sets a new password for etcd's user root."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+import click
+
+from etcdpilot.console import status
+from etcdpilot.console.dialog import Terminal, confirm_steps
+from etcdpilot.console.endpoints import ExternalCluster, execute_on
+from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
+
+
+@click.command()
+@shared(FILE, ENDPOINTS)
+@click.option(
+    "--allow-interruption",
+    is_flag=True,
+    help="Restart a member although another one is down, and the quorum is lost meanwhile.",
+)
+@shared(CHANGES)
+def password(call: Invocation, allow_interruption: bool) -> None:
+    """Set a new password for etcd's user root, if the old one is lost. Restarts one member if
+    necessary. Keys, users and roles stay as they are, and authentication stays enabled.
+
+    root gets the password in the file passwords/root of the state directory, which is created if it
+    is missing. If etcdpilot does not manage the hosts, it prints the commands to run there.
+    """
+    from etcdpilot.workflows import root_password
+
+    chosen = call.choose_cluster()
+    if isinstance(chosen, ExternalCluster):
+        raise asyncio.run(root_password.steps_by_hand(replace(chosen, user=None).config()))
+    nothing = "Authentication is not enabled, so root needs no password."
+    terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
+    change = root_password.password_recovery(may_interrupt=allow_interruption)
+    outcome = asyncio.run(execute_on(chosen, change, terminal))
+    file = root_password.file_of_new_password(outcome, chosen.state)
+    if call.prints_text and outcome.status is not None and file is not None:
+        click.echo(status.summary(outcome.status))
+        click.echo(f"The password of root is now the one in {file}")

@@ -1,0 +1,116 @@
+"""Runs a stand-in (`rendering/stand_in.py`) in place of a member that runs.
+
+It ends with the input of its script, so an interrupted command leaves none behind. On a host, the
+same script then starts the member again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import field
+from pathlib import Path
+from subprocess import DEVNULL, PIPE
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.state.observation import Process
+from etcdpilot.rendering.stand_in import CA, CERTIFICATE, KEY, PLACE
+
+# $1 a directory for its log; then the command. Prints the end of the log if etcd ends by itself.
+UNTIL_END_OF_INPUT = r"""
+place=$1
+shift
+exec 3<&0
+"$@" >"$place/log" 2>&1 </dev/null 3<&- &
+etcd=$!
+{ cat <&3; : >"$place/asked" && kill "$etcd"; } >/dev/null 2>&1 &
+wait "$etcd" 2>/dev/null
+[ -e "$place/asked" ] || { tail -n 3 -- "$place/log" >&2; exit 1; }
+"""
+
+# $1 the unit, $2 its process, $3 to $5 the CA, the certificate and its key, $6 the directory in
+# which it runs; then the command. The stand-in has the user and the groups of that process, and can
+# read its files, but not replace them.
+IN_PLACE_OF_UNIT = (
+    rf"""
+unit=$1 status=/proc/$2/status directory=$6
+trap '' HUP PIPE
+field() {{ sed -n "s/^$1:[[:space:]]*//p" "$status" | tr -s '[:space:]' , | sed 's/,$//'; }}
+user=$(field Uid) group=$(field Gid) groups=$(field Groups)
+user=${{user%%,*}} group=${{group%%,*}}
+[ -n "$user" ] || {{ echo "its etcd has just ended" >&2; exit 1; }}
+place=$(mktemp -d /run/etcdpilot-stand-in.XXXXXX) || exit
+trap 'rm -rf -- "$place"; systemctl start --no-block -- "$unit"' EXIT
+umask 077
+printf %s "$3" >"$place/{CA}" && printf %s "$4" >"$place/{CERTIFICATE}" &&
+    printf %s "$5" >"$place/{KEY}" && chown -- "$user" "$place"/* && chmod 711 -- "$place" || exit
+shift 6
+for word; do
+    shift
+    case $word in --*={PLACE}/*) word=${{word%%=*}}=$place/${{word#*={PLACE}/}} ;; esac
+    set -- "$@" "$word"
+done
+systemctl stop -- "$unit" </dev/null || exit
+set -- "$place" chroot --userspec="$user:$group" --groups="${{groups:-$group}}" / \
+    env -i PATH="$PATH" sh -c 'cd -- "$0" && exec env "$@"' "$directory" "$@"
+"""
+    + UNTIL_END_OF_INPUT
+)
+
+
+@dataclass(frozen=True, slots=True)
+class StandIn:
+    """`process`: of the member. The certificates are in PEM."""
+
+    process: Process
+    options: Mapping[str, str]
+    ca: bytes
+    certificate: bytes
+    key: bytes = field(repr=False)
+
+    @property
+    def command(self) -> tuple[str, ...]:
+        """For `env`. Without its variable, etcd does not start on some processors."""
+        process = self.process
+        variables = (f"{x}={y}" for x, y in process.environment if x == "ETCD_UNSUPPORTED_ARCH")
+        flags = (f"--{name}={value}" for name, value in self.options.items())
+        return (*variables, process.executable.removesuffix(" (deleted)"), *flags)
+
+
+def arguments(unit: str, stand_in: StandIn) -> tuple[str, ...]:
+    process = stand_in.process
+    texts = (each.decode() for each in (stand_in.ca, stand_in.certificate, stand_in.key))
+    return (unit, str(process.pid), *texts, process.directory or "/", *stand_in.command)
+
+
+@asynccontextmanager
+async def running_here(name: str, stand_in: StandIn) -> AsyncIterator[None]:
+    """The member must have been stopped."""
+    with tempfile.TemporaryDirectory(prefix="etcdpilot-stand-in.") as place:
+        files = {CA: stand_in.ca, CERTIFICATE: stand_in.certificate, KEY: stand_in.key}
+        for file, content in files.items():
+            Path(place, file).write_bytes(content)
+        command = (word.replace(f"={PLACE}/", f"={place}/") for word in stand_in.command)
+        script = await asyncio.create_subprocess_exec(
+            *("/bin/sh", "-c", UNTIL_END_OF_INPUT, "sh", place, "env", "-i", *command),
+            stdin=PIPE,
+            stdout=DEVNULL,
+            stderr=PIPE,
+            cwd=stand_in.process.directory or None,
+            start_new_session=True,
+        )
+        try:
+            yield
+        finally:
+            assert script.stdin is not None
+            script.stdin.close()
+            _, said = await script.communicate()
+            if script.returncode:
+                raise HostFailed(
+                    name,
+                    f"The temporary etcd in place of {name} has ended.",
+                    why=said.decode(errors="replace").strip(),
+                )

@@ -1,0 +1,78 @@
+"""Plans `recover password`.
+
+If etcdpilot can log in, a request is enough. Otherwise one member restarts as a stand-in that takes
+etcdpilot for root (`rendering/stand_in.py`). The change passes through Raft like any write. So no
+data is replaced, and authentication stays enabled all the time.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.steps.user_steps import SetRootPassword, StartWithoutLogin
+from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, plan_of
+from etcdpilot.planning.converge.services import start_steps
+
+ANYWAY = "interruption"
+WITHOUT_LOGIN: OptOuts = {"login": "A member that refuses the login has a quorum."}
+
+
+def root_password_plan(
+    inputs: PlanningInput, waived: frozenset[str], *, is_enabled: bool, is_refused: bool
+) -> Plan:
+    """`is_enabled`: False only if etcd has said that authentication is disabled. `is_refused`: etcd
+    does not take etcdpilot for root."""
+    hosts, members = inputs.observed.reachable, inputs.observed.membership
+    quorum, is_refused = members.quorum, is_refused or bool(inputs.observed.etcd.refusing)
+    if quorum.holds and not is_refused:
+        return plan_of(inputs, [SetRootPassword()] if is_enabled else [], without=NOTHING_TO_DO)
+    silent = (name for step in start_steps(inputs) for name in step.members)
+    stopped = tuple(name for name in silent if not hosts[name].runs)
+    if stopped and quorum.tolerance < 1 and not (quorum.holds and ANYWAY in waived):
+        # An interrupted run may have stopped it.
+        starting = plan_of(inputs, [StartWithoutLogin(stopped)], without=WITHOUT_LOGIN)
+        return replace(starting, continues=True)
+    working = members.voters - members.unusable.keys()
+    running = sorted(name for name in working if name in hosts and hosts[name].runs)
+    if not quorum.holds or not running:
+        return plan_of(inputs, refusals=[no_member(inputs)], without=WITHOUT_LOGIN)
+    steps = [SetRootPassword(running[-1])]
+    if quorum.tolerance > 0 or quorum.is_complete:
+        return plan_of(inputs, steps, without=WITHOUT_LOGIN)
+    return plan_of(
+        inputs,
+        steps,
+        [] if ANYWAY in waived else [would_interrupt(inputs)],
+        without={**WITHOUT_LOGIN, "quorum": "The user accepts the interruption, or it is refused."},
+    )
+
+
+def no_member(inputs: PlanningInput) -> Refusal:
+    if inputs.observed.membership.quorum.holds:
+        return Refusal(
+            "The password of root can only be set on the host of a member.",
+            "The hosts of the working members cannot be reached.",
+            Remedy("To see the cause:", Command("check hosts")),
+        )
+    return Refusal(
+        f"Cannot set the password of root: {inputs.wanted.name} has no quorum.",
+        f"{inputs.observed.membership.quorum.counted}.",
+        Remedy("To see the cause, and what to do:", Command("doctor")),
+        "I2",
+    )
+
+
+def would_interrupt(inputs: PlanningInput) -> Refusal:
+    down = listed(tuple(inputs.observed.membership.unusable))
+    return Refusal(
+        f"Cannot restart a member without {down}: the cluster would lose its quorum.",
+        "No write would be lost, but clients would get errors for some seconds.",
+        Remedy(
+            f"Bring {down} back first. To accept the interruption instead:",
+            Command("recover password --allow-interruption"),
+        ),
+        "I2",
+    )

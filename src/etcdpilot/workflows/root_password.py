@@ -1,0 +1,64 @@
+"""`recover password`: gives root the password in the state directory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, SpecError
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.steps.user_steps import SetRootPassword
+from etcdpilot.observing.recorded_state import remember
+from etcdpilot.observing.users import ask_whether_enabled, is_refused_as_root
+from etcdpilot.planning.commands.root_password import ANYWAY, root_password_plan
+from etcdpilot.state.users import password_record
+from etcdpilot.workflows.execute import Change, ChangeOutcome, Goal
+from etcdpilot.workflows.looking import look
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.workflows.opening import ClusterContext
+
+
+def password_recovery(*, may_interrupt: bool) -> Change:
+    async def plan(context: ClusterContext) -> Plan:
+        inputs = await look(context, remember(context.state, context.identity))
+        is_enabled = await ask_whether_enabled(context.connection) is not False
+        is_refused = is_enabled and await is_refused_as_root(context.connection)
+        return root_password_plan(
+            inputs, context.waived, is_enabled=is_enabled, is_refused=is_refused
+        )
+
+    waived = frozenset({ANYWAY} if may_interrupt else ())
+    return Change("recover password", plan=plan, waived=waived, goal=Goal.KEEP_HEALTHY)
+
+
+async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
+    """For an external cluster. A member whose host was read gives the most exact commands."""
+    from etcdpilot.diagnosing.by_hand import new_root_password
+    from etcdpilot.workflows.diagnose import diagnose_external_cluster
+
+    diagnosis = await diagnose_external_cluster(config)
+    evidence = diagnosis.evidence
+    running = [each for each in evidence.members if each.answers or each.denied]
+    if not running:
+        return ClusterFailed(
+            "No member answers, and a password can only be set with a quorum.",
+            remedy=Remedy("To see the cause, and what to do:", Command("doctor")),
+        )
+    if evidence.auth_enabled is False:
+        return SpecError("Authentication is not enabled, so root needs no password.")
+    read = {each.name for each in evidence.installed}
+    member = max(running, key=lambda each: each.name in read)
+    return Refused(
+        "The password of root can only be set on the host of a member, and etcdpilot does not manage the hosts.",
+        remedy=new_root_password(member, evidence),
+    )
+
+
+def file_of_new_password(outcome: ChangeOutcome, state: Path) -> Path | None:
+    """None if no password was set."""
+    is_set = any(isinstance(each.step, SetRootPassword) for each in outcome.last.steps)
+    return state / password_record(ROOT).name if is_set else None
