@@ -21,7 +21,8 @@ SECOND = "10.77.0.201"
 def locked_out(lab, folder, members):
     lab.clean(members)
     site = Site(lab, folder).init()
-    site.write(site.file.read_text() + "tls: {mode: off}\nauth: {enabled: true}\n").apply()
+    site.edit(("mode: mutual", "mode: off   "))
+    site.write(site.file.read_text() + "auth: {enabled: true}\n").apply()
     site.run("kv", "put", "kept", "value")
     for name in ("root", "root.json"):
         (site.state / "passwords" / name).unlink()
@@ -37,7 +38,7 @@ def test_a_host_starts_its_member_again_if_the_command_is_killed(lab, tmp_path):
     host = lab.hosts[-1]
     before = pid(host)
     command = [ETCDPILOT, "-f", str(site.file), "recover", "password", "--yes"]
-    running = subprocess.Popen(lab.controller_argv(command), stdout=subprocess.DEVNULL)
+    running = lab.start(command, stdout=subprocess.DEVNULL)
     until(lambda: running.poll() is not None or pid(host) != before, 120)
     running.kill()
     running.wait()

@@ -20,7 +20,10 @@ from tests.local.commands import Folder
 from tests.local.raw_etcd import RawCluster, usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
-USERS = "auth:\n  roles: [{name: all, permissions: [{access: read, prefix: k}]}]\n  users: [{name: web, roles: [all], login: password}]\n"
+USERS = """auth:
+  roles: [{name: all, permissions: [{access: read, prefix: k}]}]
+  users: [{name: web, roles: [all], login: password}]
+"""
 
 
 @pytest.fixture

@@ -14,6 +14,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, Remedy, Word
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.spec.managers import Manager
+from etcdpilot.model.state.installed import InstalledMember
 
 SECONDS = 20
 URL = "https://127.0.0.1:23799"
@@ -35,13 +36,15 @@ class OneStart:
     @classmethod
     def of(cls, member: MemberEvidence, evidence: ClusterEvidence) -> OneStart:
         known = with_files(evidence)
-        name = known.get(member.name, {}).get("name") or member.name
+        there = (x.name for x in evidence.installed if member.url in client_urls(x))
+        name = known.get(member.name, {}).get("name") or next(there, member.name)
         options = {**known.get(name, {}), **known.get(member.name, {})}
         if member.entry is not None:
             options["name"] = member.entry.name
             options["advertise-client-urls"] = ",".join(member.entry.client_urls)
             options["initial-advertise-peer-urls"] = ",".join(member.entry.peer_urls)
         found = next((x for x in evidence.installed if x.name == name), None)
+        options = {"name": name} | options if found else options
         if found is None or found.is_data_guessed:
             return cls(member, options, evidence.manager_of(name))
         program = found.program if "/etcd" in found.program else "etcd"
@@ -102,6 +105,11 @@ class OneStart:
             if unknown
             else "",
         )
+
+
+def client_urls(member: InstalledMember) -> tuple[str, ...]:
+    """A member that refuses the login does not tell its name."""
+    return member.urls("advertise-client-urls") + member.urls("listen-client-urls")
 
 
 def alone_again(member: MemberEvidence, evidence: ClusterEvidence, *, is_saved: bool) -> Remedy:

@@ -103,8 +103,7 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
     host = evidence.host(member.name)
     if host is not None and host.cause:
         return f": {host.cause}", host.todo
-    replace = Command("member replace {} --host HOST", member.name)
-    boot = "Start the machine. If it is gone for good: " + replace
+    boot = for_silent_machine(member, evidence)
     if host is not None and isinstance(host.observed, Unknown):
         return f", and its host cannot be looked at: {host.observed.why.removesuffix('.')}", boot
     start: Advice = "Start it, or see why it does not start: " + Command("apply")
@@ -123,6 +122,18 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
         )
         return f": no other member is connected to it{closed}", start
     return f": {member.url} {reason(member, evidence)}", start
+
+
+def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
+    if len(evidence.members) > 1:
+        replace = Command("member replace {} --host HOST", member.name)
+        return "Start the machine. If it is gone for good: " + replace
+    return Remedy(  # nobody could give its data to a replacement
+        "Start the machine. If it has a new address:",
+        Command("member update {} HOST", member.name),
+        "If it is gone for good, write another host into the cluster file, and restore a backup:",
+        Command("restore latest"),
+    )
 
 
 def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:

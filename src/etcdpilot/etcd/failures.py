@@ -67,6 +67,9 @@ TEMPORARY = (
 TOO_LARGE = ("request is too large", "larger than max", "too many operations")
 LIMITS = "1.5 MiB (--max-request-bytes) and 128 operations (--max-txn-ops) in a request."
 DENIED = ("permission denied", "authentication failed", *STALE_TOKEN)
+ABOUT_USERS = tuple(
+    f"Auth/User{each}" for each in ("Get", "Delete", "ChangePassword", "GrantRole", "RevokeRole")
+)
 # Codes that etcd sends only when it refuses a request. (UNKNOWN, INTERNAL, CANCELLED, UNAVAILABLE
 # and DEADLINE_EXCEEDED also come from the connection, or after the request was proposed.)
 ANSWERED = frozenset(
@@ -126,7 +129,9 @@ def _rejected(call: str, last: Failure) -> Rejected:
         return NotYet(
             call, what, last, remedy="Wait until every member is up and in contact, then try again."
         )
-    if _says(last, DENIED) or last.code == "PERMISSION_DENIED":
+    # In a call that names no user, the missing one is the CN of the client's certificate.
+    is_stranger = "user name not found" in last.text and call not in ABOUT_USERS
+    if _says(last, DENIED) or last.code == "PERMISSION_DENIED" or is_stranger:
         what, remedy = explain_refusal(call, last.text)
         return Denied(call, what, last, remedy=remedy)
     if last.code == "NOT_FOUND" or last.text.endswith("name not found"):

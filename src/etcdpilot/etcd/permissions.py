@@ -38,6 +38,11 @@ def explain_refusal(call: str, text: str) -> tuple[str, str]:
             "etcd does not accept the name of the user or the password.",
             "Check both. Names are case-sensitive.",
         )
+    if "user name not found" in text:
+        return (
+            "This cluster has users, and none has the name in the client certificate.",
+            "Log in as a user, or use a client certificate with the name of a user as its common name.",
+        )
     if access := KEY_PERMISSIONS.get(call):
         return (
             f"The etcd user may not {access} these keys.",

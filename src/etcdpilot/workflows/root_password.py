@@ -37,7 +37,7 @@ def password_recovery(*, may_interrupt: bool) -> Change:
 
 async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
     """For an external cluster. A member whose host was read gives the most exact commands."""
-    from etcdpilot.diagnosing.by_hand import new_root_password
+    from etcdpilot.diagnosing.by_hand import OneStart, new_root_password
     from etcdpilot.workflows.diagnose import diagnose_external_cluster
 
     diagnosis = await diagnose_external_cluster(config)
@@ -50,8 +50,7 @@ async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
         )
     if evidence.auth_enabled is False:
         return SpecError("Authentication is not enabled, so root needs no password.")
-    read = {each.name for each in evidence.installed}
-    member = max(running, key=lambda each: each.name in read)
+    member = max(running, key=lambda each: bool(OneStart.of(each, evidence).directory))
     return Refused(
         "The password of root can only be set on the host of a member, and etcdpilot does not manage the hosts.",
         remedy=new_root_password(member, evidence),

@@ -40,6 +40,7 @@ from etcdpilot.planning.checks.versions import version_refusals
 from etcdpilot.planning.commands.starting import (
     STARTS_FIRST,
     at_old_addresses,
+    before_member_list,
     start_plan,
     would_not_meet,
 )
@@ -122,7 +123,7 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
     found = plan_of(inputs, steps, last_refusals(inputs, steps, waived), warnings(inputs, steps))
     if WHOLE in waived and not found.refusals:
         found = before_other_removals(without_repetition(changing), inputs) or found
-    found = repair_first(found, inputs)
+    found = before_member_list(repair_first(found, inputs), inputs)
     if found.continues:
         steps = tuple(each.step for each in found.steps)
     if found.steps:

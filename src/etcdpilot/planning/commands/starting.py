@@ -69,6 +69,29 @@ def would_not_meet(inputs: PlanningInput) -> bool:
     )
 
 
+def before_member_list(plan: Plan, inputs: PlanningInput) -> Plan:
+    """Only a running member can correct its entry."""
+    if plan.refusals or not plan.steps or not moves_alone(inputs):
+        return plan
+    note = "When the member runs at its new address, a second plan corrects the member list."
+    return replace(plan, warnings=(*plan.warnings, note), continues=True)
+
+
+def moves_alone(inputs: PlanningInput) -> bool:
+    """Whether the only voter is stopped, and has other peer URLs in the cluster file than in its
+    data. It starts anywhere, because it needs no peer."""
+    wanted, observed = inputs.wanted, inputs.observed.membership
+    return (
+        len(observed.voters) == 1
+        and not observed.quorum.holds
+        and any(
+            old.advertise_peer_urls != wanted.member(old.name).advertise_peer_urls
+            for old in wanted.before
+            if old.name in observed.voters
+        )
+    )
+
+
 def at_old_addresses(inputs: PlanningInput) -> PlanningInput:
     """The same cluster with the addresses that its members had, for which new certificates must be
     valid."""
