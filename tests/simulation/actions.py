@@ -196,6 +196,10 @@ def fault(user, name, pick):
             bring_back(
                 user, [each for each in world.machines.values() if not each.is_on][: 1 + pick % 3]
             )
+        case "forget":
+            user.say("loses the password of root")
+            for file in user.site.state.glob("passwords/root*"):
+                file.unlink()
         case "grow" if world.leader:
             user.say("the databases have much free space")
             for process in (world.leader, *world.leader.peers):

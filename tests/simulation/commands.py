@@ -23,6 +23,7 @@ CHANGING = {
     "recover quorum": 3,
     "recover data": 2,
     "recover nospace": 1,
+    "recover password": 1,
     "pki renew": 1,
     "pki rotate-ca": 3,
     "pki rescue": 2,

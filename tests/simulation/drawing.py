@@ -23,6 +23,7 @@ FAULTS = {
     "lose": 4,
     "return": 3,
     "reboot": 1,
+    "forget": 0.3,
     "grow": 1,
     "fill": 1,
     "wait": 2,
@@ -100,6 +101,8 @@ def occasion(command, variant, chance):
             return [Action(chance.choice(faults), member + each) for each in range(count)]
         case "recover nospace":
             return [Action("fill")]
+        case "recover password":
+            return [Action("forget")]
         case "defrag":
             return [Action("grow")]
         case "pki rescue":

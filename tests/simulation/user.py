@@ -103,6 +103,7 @@ class User:
         """Tell the promises what the user agrees to with this command."""
         promises = self.world.promises
         promises.may_stop = name in STOPPING or self.is_expired()
+        promises.may_stop |= "--allow-interruption" in words
         promises.is_destroyed |= name == "destroy"
         if name not in ("recover quorum", "recover data", "restore"):
             return

@@ -101,8 +101,7 @@ def denied(evidence: ClusterEvidence) -> Iterator[Finding]:
     reasons = {each.denied.why: each.denied.remedy for each in evidence.members if each.denied}
     refused = refused_login(evidence)
     for why, remedy in reasons.items():
-        is_ours = evidence.managed and Remedy(remedy).commands
-        advice = remedy if is_ours else Remedy(remedy + " For example: --user root", IF_LOST)
+        advice = Remedy(remedy + " For example: --user root", IF_LOST)
         yield Finding(
             "AUTH-004",
             Severity.ERROR,

@@ -81,6 +81,7 @@ class ClusterConnection:
         }
         self.credentials, self.user, self.password = credentials, user, password
         self.if_refused: Advice = ""  # what to do if etcd refuses the password of etcdpilot itself
+        self.lacks_password = False  # the cluster file says that etcdpilot needs one
         self.changed_scheme: set[str] = set()  # members that used another scheme than expected
         self.without_quorum = False  # whether no member answered a read the last time
         self.distance = 0.0  # seconds to connect to the most distant member

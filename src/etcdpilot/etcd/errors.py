@@ -140,6 +140,10 @@ class Denied(Rejected):
     """The user lacks a permission, or etcd does not accept the login."""
 
 
+class NoSuchLogin(Denied, NotFound):
+    """No user has the CN of the client's certificate as its name."""
+
+
 class OutOfSpace(Rejected):
     """The database exceeds its quota. etcd accepts only deletions and compactions.
 

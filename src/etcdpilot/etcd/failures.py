@@ -15,6 +15,7 @@ from etcdpilot.etcd.errors import (
     Denied,
     EtcdError,
     Failure,
+    NoSuchLogin,
     NotFound,
     NotYet,
     OutOfSpace,
@@ -133,7 +134,7 @@ def _rejected(call: str, last: Failure) -> Rejected:
     is_stranger = "user name not found" in last.text and call not in ABOUT_USERS
     if _says(last, DENIED) or last.code == "PERMISSION_DENIED" or is_stranger:
         what, remedy = explain_refusal(call, last.text)
-        return Denied(call, what, last, remedy=remedy)
+        return (NoSuchLogin if is_stranger else Denied)(call, what, last, remedy=remedy)
     if last.code == "NOT_FOUND" or last.text.endswith("name not found"):
         return NotFound(call, what, last)
     if _says(last, TOO_LARGE):

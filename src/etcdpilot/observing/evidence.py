@@ -50,6 +50,7 @@ from etcdpilot.observing.members import (
     statuses_of,
     time_to_answer,
     unanswered,
+    without_password,
 )
 from etcdpilot.observing.metrics import ahead_by, read_arguments, read_metrics
 from etcdpilot.observing.pages import context_of, page, page_in, read_page
@@ -137,7 +138,10 @@ async def look_within(
         member = await ask_member(name, endpoint, client, context, within)
         if member.denied and isinstance(member.status, Unknown):
             return replace(member, status=denial(member.status.why, connection))
-        return replace(member, denied=member.denied or missing_login(member, connection))
+        if member.read == Known(False) and (refused := without_password(connection)):
+            why = Unknown("This cluster has users, and no user was given.")
+            return replace(member, status=refused, denied=why)
+        return member
 
     asking = asyncio.gather(*(ask(name, way) for name, way in connection.endpoints.items()))
     given, entries, alarms = await asyncio.gather(
@@ -214,14 +218,6 @@ async def list_unless_nobody_answers(
         return Unknown("no member answers")
     finally:
         listing.cancel()
-
-
-def missing_login(member: MemberEvidence, connection: ClusterConnection) -> Unknown | None:
-    """Older releases tell their status to everybody, but etcdpilot could not take a backup."""
-    has_users = isinstance(member.gateway, Known) and member.gateway.value.auth_enabled
-    if has_users and connection.if_refused and not connection.user and member.url[:5] == "http:":
-        return Unknown("This cluster has users, and no user was given.", connection.if_refused)
-    return None
 
 
 def own_way(member: MemberEvidence, ways: Ways) -> Endpoint | None:
@@ -477,12 +473,11 @@ async def asked(call: Callable[[], Awaitable[Value]]) -> Known[Value] | Unknown:
 
 
 async def reads(client: CoreClient, within: float) -> Known[bool] | Unknown:
-    """Whether it answers a linearizable read."""
+    """Known if it answers a linearizable read; False if only to say that it wants a user."""
     try:
-        await read_a_key(client, within)
+        return Known(await read_a_key(client, within))
     except ClusterFailed as error:
         return unanswered(error)
-    return Known(True)
 
 
 def read_clock(found: Known[HttpResponse] | Unknown) -> Known[float] | Unknown:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence, Set
-from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -35,6 +34,7 @@ if TYPE_CHECKING:  # with gRPC
 ANSWER_SECONDS, DECIDING_SECONDS = 0.7, 3.0
 CROSSINGS, LONGEST_SECONDS = 8, 6.0
 LOGIN_SECONDS = 2.0  # etcd makes checking a password slow on purpose
+NO_USER = "user name is empty"
 SILENT = Unknown(NoAnswer.SILENT.value, kind=NoAnswer.SILENT)
 HIDDEN_BY_PROXY = Unknown("a gRPC proxy answers with a list of its own")
 
@@ -226,7 +226,7 @@ async def status(
             read_a_key(pinned, within),
             return_exceptions=True,
         )
-        if isinstance(answer, Denied) and read is None:
+        if isinstance(answer, Denied) and isinstance(read, bool):
             return denial(cause_of(answer), connection)
         if isinstance(answer, BaseException):
             raise answer
@@ -236,7 +236,7 @@ async def status(
             return unread(answer, read)
         if isinstance(read, BaseException) and not answer.is_learner:
             raise read
-        return Known(answer)
+        return (read is False and without_password(connection)) or Known(answer)
     except ClusterFailed as error:
         return unanswered(error)
 
@@ -259,17 +259,17 @@ async def status_then_read(
     if not answer.leader:
         return without_leader(answer)
     try:
-        await read_a_key(pinned, within)
+        has_user = await read_a_key(pinned, within)
     except ClusterFailed as error:
         return unread(answer, error)
-    return Known(answer)
+    return (not has_user and without_password(connection)) or Known(answer)
 
 
 def denial(cause: str, connection: ClusterConnection) -> Unknown:
     """`cause`: etcd's message. Other refusals, such as of an old token, pass by themselves."""
     if connection.if_refused and "authentication failed" in cause:
         return LoginRefused("it refuses the password of root", connection.if_refused)
-    if connection.if_refused and "user name is empty" in cause and not connection.user:
+    if connection.if_refused and NO_USER in cause and not connection.user:
         return LoginRefused("it wants the password of root", connection.if_refused)
     return Unknown(cause)
 
@@ -319,11 +319,20 @@ async def former_cluster_at(
         await own.close()
 
 
-async def read_a_key(pinned: CoreClient, within: float) -> None:
+async def read_a_key(pinned: CoreClient, within: float) -> bool:
     """A linearizable read; ClusterFailed without an answer. etcd looks at permissions only after
-    the members have agreed, so a refusal proves that they did."""
-    with suppress(Denied):
+    the members have agreed, so a refusal proves that they did. False if it wants a user."""
+    try:
         await pinned.kv.get("etcdpilot", timeout=within)
+    except Denied as error:
+        return NO_USER not in error.text
+    return True
+
+
+def without_password(connection: ClusterConnection) -> Unknown | None:
+    """For a member that wants a user for reads. Some releases tell their status to everybody."""
+    is_missing = connection.lacks_password and not connection.user
+    return denial(NO_USER, connection) if is_missing else None
 
 
 async def own_status(pinned: CoreClient, within: float) -> MemberStatus:

@@ -183,6 +183,8 @@ def open_connection(
         connection.if_refused = password_remedy(state.root / PASSWORDS[ROOT].name)
         if root_passwords(state):
             connection.log_in_as(ROOT, partial(root_passwords, state))
+        else:
+            connection.lacks_password = bool(wanted.auth and wanted.auth.enabled)
     return connection
 
 

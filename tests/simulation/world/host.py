@@ -13,6 +13,7 @@ from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.remote_machine import SEND
 from etcdpilot.hosts.shell import lock_lost_on
+from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT
 from etcdpilot.hosts.survey import FoundEtcd
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.errors import HostFailed
@@ -25,6 +26,7 @@ from etcdpilot.observing.found_members import ASK_RELEASE
 from tests.simulation.world import raft
 from tests.simulation.world.machine import PANIC, UNITS, Data, File, Service, StartFailed, Unit
 from tests.simulation.world.salvage import DAMAGED
+from tests.simulation.world.stand_in import stand_in
 
 GIB = 1 << 30
 KEPT = ".before-etcdpilot"
@@ -89,8 +91,13 @@ class MemoryHost:
             raise NotSimulated(f"the script for {doing}")
         return answers[script]
 
+    def hold(self, doing, script, *arguments):
+        if script == IN_PLACE_OF_UNIT:
+            return stand_in(self, *arguments)
+        return self.trial(*arguments)
+
     @asynccontextmanager
-    async def hold(self, doing, script, beside, etcd, *flags):
+    async def trial(self, beside, etcd, *flags):
         """The temporary etcd that listens before a member is added."""
         machine = self.machine
         try:

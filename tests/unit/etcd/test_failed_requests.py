@@ -79,7 +79,8 @@ ERRORS: list[tuple[str, str, type[EtcdError]]] = [
     ("UNAVAILABLE", "etcdserver: unhealthy cluster", errors.NotYet),
     ("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted", errors.Compacted),
     ("NOT_FOUND", "etcdserver: requested lease not found", errors.NotFound),
-    ("FAILED_PRECONDITION", "etcdserver: user name not found", errors.NotFound),
+    ("FAILED_PRECONDITION", "etcdserver: user name not found", errors.NoSuchLogin),
+    ("FAILED_PRECONDITION", "etcdserver: role name not found", errors.NotFound),
     ("PERMISSION_DENIED", "etcdserver: permission denied", errors.Denied),
     ("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded", errors.OutOfSpace),
     ("UNIMPLEMENTED", "unknown method", errors.Unsupported),
@@ -101,7 +102,7 @@ def test_a_failed_write_raises_the_matching_error(
         "KV/Put",
     )
     assert text in str(error)
-    names_the_call = kind not in (errors.Denied, errors.Unavailable)
+    names_the_call = not issubclass(kind, errors.Denied) and kind is not errors.Unavailable
     assert ("KV/Put" in error.what) == names_the_call
 
 

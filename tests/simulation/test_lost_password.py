@@ -1,0 +1,24 @@
+"""`recover password`, killed at each moment."""
+
+import pytest
+
+from tests.simulation.actions import fault
+from tests.simulation.health import why_unhealthy
+from tests.simulation.terminal import KILLED
+
+
+@pytest.mark.parametrize("members", [1, 3])
+def test_the_same_command_finishes_after_each_kill(begin, members):
+    user = begin(tls="off", auth=True, members=members)
+    for moment in range(1, 40):
+        fault(user, "forget", 0)
+        assert user.type("status").code != 0
+        if user.type("recover password", killed_at=moment).code != KILLED:
+            break
+        user.world.pass_time(60)
+        assert user.type("recover password").code == 0, user.transcript[-1]
+        assert user.type("status").code == 0
+    assert 2 < moment < 39
+    written = (user.site.state / "passwords/root").read_text().strip()
+    assert user.world.leader.store.users["root"].password == written
+    assert why_unhealthy(user) == "" and user.world.promises.broken == []
