@@ -32,6 +32,7 @@ from etcdpilot.model.steps.consumer_steps import (
     RenewClients,
     ResumeFailover,
     UpdateConsumer,
+    UpdateKubeadm,
 )
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
@@ -42,6 +43,7 @@ from etcdpilot.model.steps.member_steps import (
     StartLearner,
     UpdateMember,
 )
+from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckOldRelease,
@@ -245,8 +247,10 @@ class SimulatedCluster(SimulatedMembers):
                     for each in self.recorded.clients
                 )
                 self.recorded = replace(self.recorded, clients=tuple(renewed))
-            case UpdateConsumer() | PauseFailover() | ResumeFailover():
+            case UpdateConsumer() | UpdateKubeadm() | PauseFailover() | ResumeFailover():
                 pass
+            case StopControlPlane() | StartControlPlane() | RenewOnNodes():
+                raise AssertionError("static pods are not simulated")
             case _:
                 self.users = users_after(step, self.users)
 

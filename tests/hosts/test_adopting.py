@@ -270,8 +270,7 @@ def test_static_pods_are_moved_to_hosts_of_their_own_while_kubernetes_uses_them(
     words = ["migrate", "--name", "prod"]
     words += [word for host in old for word in ("--from", host.address)]
     words += [word for host in new for word in ("--to", host.address)]
-    refused = site.run("adopt", old[0].address, code=3).stderr
-    assert "static pod" in refused and "etcdpilot migrate --from" in refused
+    assert "kind: kubeadm" in site.run("adopt", *(host.address for host in old)).stdout
     # The change is not confirmed, so only the cluster file is written.
     until(lambda: site.run(*words, code=None).returncode == 3 and site.file.exists(), 60)
     version = f"  version: {NEW}\n"

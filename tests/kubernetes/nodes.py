@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import signal
+from itertools import takewhile
 from typing import Any
 
 from lab import Host
@@ -56,9 +57,10 @@ def wait_for_log(node: Host, text: str) -> None:
 
 
 def follow(node: Host, finding: Finding) -> None:
-    """Run all commands of the remedy on the node, as they are printed."""
+    """Run all commands of the remedy on the node, as they are printed. Not the other way that
+    begins with `adopt`."""
     assert finding["commands"], finding
-    for command in finding["commands"]:
+    for command in takewhile(lambda each: " adopt " not in each["line"], finding["commands"]):
         node.run(command["line"], timeout=PATIENCE)
 
 
@@ -66,25 +68,6 @@ def printed(advice: str, part: str) -> str:
     """The one command of a message that contains `part`."""
     (line,) = {each.strip() for each in advice.splitlines() if each[:4].isspace() and part in each}
     return line
-
-
-def restore_alone(cluster: Kubeadm, node: Host, advice: str, snapshot: str) -> None:
-    """Follow the printed steps for a restore, with this node as the only member."""
-    peer = f"https://{node.address}:2380"
-    values = {
-        "SNAPSHOT": snapshot,
-        "DIR": "/var/lib/etcd",
-        "NAME": node.name,
-        "PEER-URL": peer,
-        "MEMBERS": f"{node.name}={peer}",
-    }
-    node.run(printed(advice, "manifests/kube-apiserver.yaml"))
-    until(lambda: not node.runs("etcd") and not node.runs("kube-apiserver"), PATIENCE)
-    node.run("mv -T /var/lib/etcd $(mktemp -d /var/lib/etcd.XXXX)")
-    install_etcdutl(cluster, node)
-    node.run(" ".join(values.get(word, word) for word in printed(advice, "etcdutl").split()))
-    node.run(printed(advice, "kubernetes/kube-apiserver.yaml"))
-    node.run(printed(advice, "systemctl restart"))
 
 
 def install_etcdutl(cluster: Kubeadm, node: Host) -> None:

@@ -4,27 +4,41 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
+from etcdpilot.pki.reading import read_certificate
 from lab.kubernetes.cluster import PATIENCE, Kubeadm
 from lab.kubernetes.machine_settings import changed_since
 from lab.probes import until
 from lab.site import Site
 from tests.extent import only_long
 from tests.kubernetes.nodes import (
+    PKI,
     crash_with_damage,
     crash_with_damaged_database,
     expire,
     follow,
     install_etcdutl,
     output_on,
+    printed,
     problems_in,
     problems_on,
     wait_for_log,
     wait_until_well,
 )
+from tests.kubernetes.repairs import (
+    MEANT,
+    OF_ETCD,
+    adopt,
+    config_maps,
+    kill_and_repeat,
+    let_all_expire,
+    manifests_of,
+)
+from tests.redating import redated
 
 
 @pytest.fixture(scope="module")
@@ -177,6 +191,111 @@ def test_a_pod_that_crashes_on_its_wal_is_repaired_from_its_database(cluster: Ku
     follow(node, first)
 
     assert cluster.wait_for("get configmap kept -o jsonpath={.data.word}") == "sesame"
+    wait_until_well(cluster, node)
+
+
+def test_a_backup_is_restored_although_the_command_is_killed(
+    cluster: Kubeadm, laptop: Site, tmp_path: Path
+) -> None:
+    node = cluster.first
+    cluster.wait_for("create configmap in-backup")
+    laptop.run("backup", "save", "etcd.db", "--host", node.address)
+    cluster.kubectl("create configmap too-late")
+    version = "get configmap too-late -o jsonpath={.metadata.resourceVersion}"
+    revision, before = int(cluster.kubectl(version)), manifests_of([node])
+
+    site, _ = adopt(cluster, tmp_path, [node])
+    # The keys are checked, and only the start of the control plane is left.
+    kill_and_repeat(site, "after:17", "restore", "etcd.db", *MEANT)
+
+    assert "in-backup" in config_maps(node) and "too-late" not in config_maps(node)
+    cluster.kubectl("create configmap too-late")
+    assert int(cluster.kubectl(version)) > revision
+    assert manifests_of([node]) == before and site.has_nothing_to_do()
+    wait_until_well(cluster, node)
+
+
+def test_expired_certificates_are_rescued_with_their_names(
+    cluster: Kubeadm, tmp_path: Path
+) -> None:
+    node = cluster.first
+
+    def names() -> list[object]:
+        facts = (read_certificate((node.root / PKI / file).read_bytes()) for file in OF_ETCD)
+        return [(x.subject, x.issuer, set(x.hosts), set(x.extended_usages)) for x in facts]
+
+    before = names()
+    let_all_expire([node])
+
+    site, advice = adopt(cluster, tmp_path, [node])
+    site.run(*printed(advice, "rescue").split()[1:], "--yes", timeout=2 * PATIENCE)
+
+    assert "kube-root-ca.crt" in config_maps(node) and names() == before
+    assert "<invalid>" not in node.output_of("kubeadm certs check-expiration")
+    assert problems_in(site.json_output("doctor")) == []
+
+
+@only_long
+def test_an_expired_ca_is_rescued_together_with_the_certificate_of_the_api_server(
+    cluster: Kubeadm, tmp_path: Path
+) -> None:
+    node, pki = cluster.first, cluster.first.root / PKI
+    key, serving = (pki / "etcd/ca.key").read_bytes(), pki / "apiserver.crt"
+    serving.write_bytes(redated(serving.read_bytes(), (pki / "ca.key").read_bytes(), -1))
+    let_all_expire([node], "etcd/ca.crt")
+
+    site, advice = adopt(cluster, tmp_path, [node])
+    kill_and_repeat(site, "after:6", *printed(advice, "rescue").split()[1:], "--yes")
+
+    assert "kube-root-ca.crt" in config_maps(node) and (pki / "etcd/ca.key").read_bytes() == key
+    assert "<invalid>" not in node.output_of("kubeadm certs check-expiration")
+
+
+@only_long
+def test_a_node_that_has_booted_with_a_damaged_database_is_restored(
+    cluster: Kubeadm, laptop: Site, tmp_path: Path
+) -> None:
+    """A kubelet that has not seen an API server since its start ends no pod by itself."""
+    node = cluster.first
+    cluster.wait_for("create configmap before-damage")
+    laptop.run("backup", "save", "etcd.db", "--host", node.address)
+    crash_with_damaged_database(node)
+    node.kill("kube-apiserver")
+    node.run("systemctl restart kubelet")
+
+    site, _ = adopt(cluster, tmp_path, [node])
+    site.run("restore", "etcd.db", *MEANT, timeout=2 * PATIENCE)
+
+    assert "before-damage" in config_maps(node)
+    wait_until_well(cluster, node)
+
+
+def test_upkeep_renews_a_certificate_and_the_node_takes_backups(
+    cluster: Kubeadm, tmp_path: Path
+) -> None:
+    node, pki = cluster.first, cluster.first.root / PKI
+    client = pki / "apiserver-etcd-client.crt"
+    client.write_bytes(redated(client.read_bytes(), (pki / "etcd/ca.key").read_bytes(), 10))
+    site, _ = adopt(cluster, tmp_path, [node])
+
+    site.run("upkeep", "run", code=None, timeout=PATIENCE)  # on a busy machine, `doctor` warns
+    assert read_certificate(client.read_bytes()).days_left(datetime.now(UTC)) > 300
+    site.run("backup", "drill", timeout=PATIENCE)
+
+    site.run("backup", "schedule", "--on-members", "--yes", timeout=PATIENCE)
+    node.run("systemctl start etcd-backup.service", timeout=PATIENCE)
+    assert "verified" in site.run("backup", "collect").stdout
+
+
+@only_long
+def test_down_up_and_restart_leave_kubernetes_working(cluster: Kubeadm, tmp_path: Path) -> None:
+    node = cluster.first
+    site, _ = adopt(cluster, tmp_path, [node])
+    site.run("down", *MEANT, timeout=PATIENCE)
+    assert not node.runs("etcd") and not node.runs("kube-apiserver")
+    site.run("up", timeout=2 * PATIENCE)
+    assert "kube-root-ca.crt" in config_maps(node)
+    site.run("restart", "--yes", timeout=2 * PATIENCE)
     wait_until_well(cluster, node)
 
 

@@ -21,7 +21,6 @@ from tests.kubernetes.nodes import (
     printed,
     problems_in,
     problems_on,
-    restore_alone,
     wait_until_well,
 )
 
@@ -132,18 +131,14 @@ def test_a_dead_node_is_replaced_by_the_printed_commands(cluster: Kubeadm) -> No
     assert cluster.kubectl("get nodes -o name").split() == ["node/h1", "node/h2", "node/h4"]
 
 
-def test_a_lost_quorum_is_recovered_by_the_printed_steps(cluster: Kubeadm) -> None:
+def test_without_a_quorum_the_advice_leads_to_adopt(cluster: Kubeadm) -> None:
     node, *others = cluster.lab.hosts
-    cluster.kubectl("create configmap last --from-literal=word=sesame")
-    cluster.kubectl("get configmap last")  # so that this node's member has applied it
     for other in others:
         other.power_cut()
         other.unplug()
     wait_for_first_finding(node, "CLU-003", "cluster")
 
-    advice = node.run("etcdpilot recover quorum", check=False).stderr
-    node.run(printed(advice, "backup save"), timeout=PATIENCE)
-    restore_alone(cluster, node, advice, "before-recovery.db")
-
-    assert cluster.wait_for("get configmap last -o jsonpath={.data.word}") == "sesame"
-    wait_until_well(cluster, node)
+    refusal = node.run("etcdpilot recover quorum", check=False).stderr
+    for advice in (refusal, others_on(node)[0]["remedy"]):
+        assert printed(advice, "adopt") == "etcdpilot adopt HOST… > cluster.yaml"
+        assert printed(advice, "recover quorum") == "etcdpilot recover quorum"

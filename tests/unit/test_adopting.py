@@ -361,7 +361,7 @@ def test_a_repeated_migration_still_says_what_kubeadm_needs(
     writing(state).write(MACHINES, [document_of(member(0, service=pod))])
     words = ["migrate", "--to", "10.0.0.2", "--yes", "-f", str(file), "--state", str(state.root)]
     result = CliRunner().invoke(main, words)
-    assert "edit configmap kubeadm-config" in result.output, result.exception
+    assert "upload-certs --config kubeadm-config.yaml" in result.output, result.exception
 
 
 def started_without_service(host: HostObservation) -> HostObservation:

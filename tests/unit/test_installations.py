@@ -87,10 +87,9 @@ def test_a_unit_is_read_with_its_drop_ins_and_files_as_editors_save_them(found_i
     )
 
 
-def test_a_host_with_only_etcd_has_no_kube_apiserver_to_move_and_no_node_to_delete():
-    first, _, last = map(str, Kubeadm(is_stacked=False).restoring.commands)
-    assert first == "mv /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/"
-    assert last == "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/manifests/etcd.yaml"
+def test_a_host_with_only_etcd_has_no_node_to_delete():
+    assert "delete node" in Kubeadm().after_removal("n2")
+    assert "delete node" not in Kubeadm(is_stacked=False).after_removal("n2")
 
 
 def test_hosts_behind_one_address_are_told_apart_by_their_ports():
@@ -288,4 +287,8 @@ def test_the_steps_of_kubeadm_put_a_moved_manifest_back_from_where_it_is():
     moved = Kubeadm(parked="/root/etcd.yaml")
     back = "mv /root/etcd.yaml /etc/kubernetes/manifests/etcd.yaml"
     assert [str(each) for each in moved.restart.commands] == [back]
-    assert [str(each) for each in moved.restoring.commands][-1] == back
+
+
+def test_the_repairs_of_kubeadm_begin_with_adopt_once():
+    advice = Kubeadm().corrected(Kubeadm().corrected(Remedy(Command("recover quorum"))))
+    assert [each.verb for each in advice.commands] == ["adopt", "recover quorum"]

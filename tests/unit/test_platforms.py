@@ -38,7 +38,9 @@ def on(kind, inputs):
     return replace(inputs, wanted=replace(inputs.wanted, kind=kind))
 
 
-@pytest.mark.parametrize("kind", MANAGED)
+@pytest.mark.parametrize(
+    "kind", [x for x in MANAGED if not cluster(kind=x).abilities.follows_manager]
+)
 def test_a_first_start_installs_and_enables_only_with_these_abilities(kind):
     inputs = on(kind, Scenario().cluster.inputs())
     abilities, planned = inputs.wanted.abilities, steps(plan(inputs))

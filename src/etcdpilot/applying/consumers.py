@@ -14,7 +14,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
 from etcdpilot.model.spec.files import FileToWrite, LeafCertificate
-from etcdpilot.model.steps.consumer_steps import UpdateConsumer
+from etcdpilot.model.steps.consumer_steps import UpdateConsumer, UpdateKubeadm
 from etcdpilot.observing.consumer_files import look_at_files, read_template
 from etcdpilot.rendering.consumer_commands import check_command, reload_command, stopped_command
 from etcdpilot.rendering.consumer_copies import copy_of, is_of_user, new_record
@@ -70,6 +70,18 @@ async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[st
         async for why in until_it_works(consumer, host, check, context):
             yield why
         await host.remove(consumer.waiting)
+
+
+async def update_kubeadm(step: UpdateKubeadm, context: StepContext) -> None:
+    """From the text that is there now. The first one is kept in a file."""
+    from etcdpilot.hosts.kubeadm_config import read_config, write_config
+    from etcdpilot.rendering.kubeadm_config import with_external_etcd
+
+    consumer = next(each for each in context.wanted.consumers if each.title == step.consumer)
+    access = ConsumerAccess(step.urls, *step.paths)
+    async with open_consumer(consumer) as host:
+        if before := await read_config(host.runner):
+            await write_config(host.runner, before, with_external_etcd(before.text, access))
 
 
 def with_other_authorities(

@@ -60,6 +60,7 @@ class StepContext:
     releases: dict[str, Version] = field(
         default_factory=dict
     )  # by member, as each has answered since this run began
+    is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None
 
     def driver(self, name: str) -> Driver:

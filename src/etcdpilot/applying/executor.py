@@ -31,6 +31,7 @@ from etcdpilot.model.steps.consumer_steps import (
     RenewClients,
     ResumeFailover,
     UpdateConsumer,
+    UpdateKubeadm,
 )
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
@@ -41,6 +42,7 @@ from etcdpilot.model.steps.member_steps import (
     StartLearner,
     UpdateMember,
 )
+from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckOldRelease,
@@ -169,12 +171,18 @@ class StepExecutor(StepContext):
                 return self.restore_work(step)
             case CompactHistory() | DefragmentMember() | DisarmNoSpace() | ProveWrite():
                 return self.space_work(step)
+            case StopControlPlane() | StartControlPlane() | RenewOnNodes():
+                from etcdpilot.applying.nodes import change_nodes
+
+                return change_nodes(step, self)
             case StartTimers():
                 return services.start_timers(step, self)
             case StopTimers():
                 return services.stop_timers(step, self)
             case UpdateConsumer():
                 return consumers.update(step, self)
+            case UpdateKubeadm():
+                return consumers.update_kubeadm(step, self)
             case PauseFailover():
                 return failover.pause(step, self)
             case ResumeFailover():

@@ -184,6 +184,12 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> AsyncIter
     is_compared = all(hashes.get(name) for name in step.members)
     health = await prove(context.connection, nonce=restore.cluster_id, compare=not is_compared)
     require_healthy(health, step.members, restore.verb)
+    context.is_proven = True
+    if step.is_last:
+        complete(restore, context)
+
+
+def complete(restore: Restore, context: StepContext) -> None:
     note_restore(context.state, restore.moved_on(done=True))
     delete_copies(context.state)
 

@@ -15,7 +15,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console import external_members as texts
 from etcdpilot.console.advice import say
-from etcdpilot.console.changes import change_cluster, confirm_removals
+from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import ExternalCluster, execute_on
@@ -170,6 +170,11 @@ def remove(call: Invocation, name: str) -> None:
 
     chosen, name = choose_member(call, name)
     before = chosen.wanted.members if isinstance(chosen, SelectedCluster) else ()
+    if isinstance(chosen, SelectedCluster) and chosen.wanted.abilities.follows_manager:
+        maintain(call, chosen, members.dismiss(name))
+        if call.prints_text:
+            say(chosen.wanted.manager.after_removal(name))
+        return
     manager = chosen.manager if isinstance(chosen, ExternalCluster) else PLAIN
     left_to_do = partial(texts.removed_text, name, manager=manager)
     change_members(call, chosen, members.remove(name), left_to_do, (name,))

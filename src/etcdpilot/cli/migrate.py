@@ -31,12 +31,18 @@ BETWEEN = (
 )
 KUBEADM = (
     Remedy(
-        "\nkubeadm still expects etcd on its own nodes, and its next upgrade would point every kube-apiserver there "
-        "again. Replace\n`etcd.local` by `etcd.external`, with the URLs and paths that the manifests of kube-apiserver "
-        "contain now:",
-        Command.shell("kubectl -n kube-system edit configmap kubeadm-config"),
-        "Then kubeadm no longer renews the client certificates of kube-apiserver. Let etcdpilot do it:",
+        "\nkubeadm no longer renews the client certificates of kube-apiserver. Let etcdpilot do it:",
         Command("upkeep install"),
+        "Before a control plane node joins, upload the certificates with this configuration. On a control plane node:",
+        Command.shell(
+            "kubectl --kubeconfig /etc/kubernetes/admin.conf -n kube-system get configmap kubeadm-config "
+            "-o {} > kubeadm-config.yaml",
+            "jsonpath={.data.ClusterConfiguration}",
+        ),
+        Command.shell(
+            "kubeadm init phase upload-certs --upload-certs --config kubeadm-config.yaml"
+        ),
+        "Afterwards, add the node to `consumers` in the cluster file.",
     )
     + "\n"
 )

@@ -35,7 +35,13 @@ from etcdpilot.model.spec.cluster import (
     Wheel,
 )
 from etcdpilot.model.spec.given import GivenFiles, Signer
-from etcdpilot.model.spec.issuers import Issuer, given_issuer, installed_issuer, own_issuer
+from etcdpilot.model.spec.issuers import (
+    Issuer,
+    given_issuer,
+    installed_issuer,
+    kubeadm_issuer,
+    own_issuer,
+)
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupSpec
@@ -65,7 +71,7 @@ def build(resolved: Document) -> ClusterSpec:
         source=source(resolved["source"]),
         bootstrap=bootstrap(resolved["bootstrap"]),
         token=resolved["token"],
-        tls=decode(TlsSpec, {**resolved["tls"], "issuer": encode(issuer(resolved["tls"]))}),
+        tls=decode(TlsSpec, {**resolved["tls"], "issuer": encode(issuer(resolved))}),
         timers=resolved["timers"],
         members=decode(tuple[MemberSpec, ...], resolved["members"]),
         backup=backup(resolved["backup"]),
@@ -178,7 +184,10 @@ def bootstrap(section: Document) -> Bootstrap:
             return Static()
 
 
-def issuer(section: Document) -> Issuer:
+def issuer(resolved: Document) -> Issuer:
+    section = resolved["tls"]
+    if resolved["kind"] == HostKind.KUBEADM.value:
+        return kubeadm_issuer()
     if section["given"]:
         return given_issuer(GivenFiles(**section["given"]))
     if section["installed"]:

@@ -10,6 +10,7 @@ from etcdpilot.clusterfile.auth import check_auth
 from etcdpilot.clusterfile.certificate_checks import check_certificates
 from etcdpilot.clusterfile.consumers import check_consumers
 from etcdpilot.clusterfile.defaults import Document
+from etcdpilot.clusterfile.kubeadm import check_kubeadm
 from etcdpilot.clusterfile.managed_options import why_setting_is_owned
 from etcdpilot.clusterfile.member_checks import check_member, check_members_differ
 from etcdpilot.clusterfile.report import Path, Report
@@ -32,6 +33,7 @@ def check(
         check_tls_files,
         check_service,
         check_adopted,
+        check_kubeadm,
     ):
         check_section(file, document, report)
     check_consumers(file.consumers or (), report, with_users=file.auth is not None)
@@ -171,7 +173,7 @@ def check_tls(file: schema.ClusterFile, document: Document, report: Report) -> N
 def check_keys_shared(file: schema.ClusterFile, document: Document, report: Report) -> None:
     """Warnings about shared keys."""
     tls = document["tls"]
-    if tls["mode"] == "off" or tls["given"]:
+    if tls["mode"] == "off" or tls["given"] or document["kind"] == "kubeadm":
         return
     shared = tls["profile"] == "shared"
     if shared and len(document["members"]) > 1:
@@ -261,7 +263,7 @@ def check_adopted(file: schema.ClusterFile, document: Document, report: Report) 
         return
     tls = document["tls"]
     issued_here = tls["mode"] != "off" and not (tls["installed"] or tls["given"] or tls["signer"])
-    if document["kind"] != "ssh":
+    if document["kind"] not in ("ssh", "kubeadm"):
         report.error(("adopted",), "can only be used for members on hosts")
     elif issued_here and not document["adopted"]["ca_key"]:
         missing = "is missing, but needed to issue certificates; write it, or set tls.certificates to installed"
@@ -277,6 +279,8 @@ def services(file: schema.ClusterFile) -> Iterator[tuple[Path, schema.ServiceSec
 
 
 def check_count(document: Document, report: Report) -> None:
+    if document["kind"] == "kubeadm":
+        return  # its file need not list all members
     count = len(document["members"])
     tolerated = (count - 1) // 2
     if count == 2:

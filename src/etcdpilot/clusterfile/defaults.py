@@ -12,6 +12,7 @@ from typing import Any
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.auth import fill_auth
 from etcdpilot.clusterfile.consumers import fill_consumers
+from etcdpilot.clusterfile.kubeadm import with_kubeadm_defaults
 from etcdpilot.clusterfile.logins import absolute_path as absolute_path
 from etcdpilot.clusterfile.logins import fill_ssh
 from etcdpilot.clusterfile.upkeep import fill_upkeep
@@ -27,6 +28,7 @@ DISTINGUISHED = ("C", "ST", "L", "O", "OU")
 def fill(file: schema.ClusterFile, folder: str) -> Document:
     """The complete document except for etcd's options, which `options.py` adds. `folder` is
     absolute."""
+    file = with_kubeadm_defaults(file)
     hosts = file.hosts or schema.HostsSection()
     etcd = file.etcd or schema.EtcdSection()
     kind = hosts.kind or "ssh"

@@ -89,8 +89,9 @@ class ServiceSection(Section):
 class HostsSection(Section):
     """Settings for all members. A member can override `ssh`, `paths` and `service`."""
 
-    kind: Literal["ssh", "local", "external"] | None = optional(
-        "ssh: systemd services on other machines. local: processes on this machine. external: "
+    kind: Literal["ssh", "local", "kubeadm", "external"] | None = optional(
+        "ssh: systemd services on other machines. local: processes on this machine. kubeadm: the "
+        "static pods of kubeadm, as `adopt` describes them. external: "
         "somebody else manages the hosts, and `access` says how to reach etcd.",
         "ssh",
     )

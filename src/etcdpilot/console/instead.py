@@ -43,7 +43,9 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
         "pki rotate-ca": Remedy(new_authority),
         "pki": Remedy(
             manager.renewal or "Renew certificates with the tool that created them.",
-            f"That does not help if the CA has expired or is lost. {new_authority}"
+            Remedy("Or for all nodes at once, also if the CA has expired.", manager.rescue)
+            if manager.rescue
+            else f"That does not help if the CA has expired or is lost. {new_authority}"
             if manager.renewal
             else "",
             "To see when they expire:",

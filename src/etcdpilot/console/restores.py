@@ -88,6 +88,8 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     if restore is not None and restore.kept:
         lines.append("The data from before was kept on the hosts:")
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
+    if wanted.abilities.follows_manager and restore is not None:
+        programs = kubernetes_text(wanted, restore)
     lines += (clean(shown(each)) for each in programs or (others,))
     if restore is not None and (about_auth := auth_text(wanted, restore)):
         lines.append(shown(about_auth))
@@ -125,6 +127,17 @@ def v2_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
         importing(file),
     ]
     return Remedy("! The restored cluster has no keys of the v2 API.", *ways)
+
+
+def kubernetes_text(wanted: ClusterSpec, restore: Restore) -> tuple[Advice, ...]:
+    """The steps have restarted what runs on the nodes of the members."""
+    lines: list[Advice] = [
+        "Restart the kubelets of the workers, and API servers on nodes without a member. The others were restarted."
+    ]
+    if restore.lost:
+        lines.append(wanted.manager.rejoining(restore.lost))
+        lines.append(Remedy("If a lost node boots again, stop its old cluster:", Command("apply")))
+    return tuple(lines)
 
 
 def auth_text(wanted: ClusterSpec, restore: Restore) -> Remedy:

@@ -17,5 +17,9 @@ def driver_of(wanted: ClusterSpec, name: str, hosts: ClusterHosts) -> Driver:
             return LocalDriver(wanted, member, name, hosts)
         case HostKind.SSH:
             return SystemdDriver(wanted, member, name, hosts)
+        case HostKind.KUBEADM:
+            from etcdpilot.drivers.kubeadm import KubeadmDriver
+
+            return KubeadmDriver(wanted, member, name, hosts)
         case HostKind.EXTERNAL:
             raise not_managed(member)

@@ -128,7 +128,12 @@ def has_jump(member: MemberSpec) -> bool:
 
 
 def hosts_of(wanted: ClusterSpec) -> ClusterHosts:
-    connect = {HostKind.LOCAL: local, HostKind.SSH: over_ssh, HostKind.EXTERNAL: of_somebody_else}
+    connect = {
+        HostKind.LOCAL: local,
+        HostKind.SSH: over_ssh,
+        HostKind.KUBEADM: over_ssh,
+        HostKind.EXTERNAL: of_somebody_else,
+    }
     return ClusterHosts(wanted, connect[wanted.kind])
 
 

@@ -51,14 +51,21 @@ etcd_processes() {
 """
 )
 
-# pod_process: prints the process of an etcd that the kubelet has started.
+# is_of_node PID: whether it runs in a container with the network of the host, as static pods do.
+# pod_process: prints the process of kubeadm's etcd. Other pods of the node may run an etcd, too.
+# If kubeadm's certificates are in their usual place, it is the one that uses them.
 POD_PROCESS = (
     PROCESSES
     + r"""
+is_of_node() { [ ! "/proc/$1/root" -ef / ] && [ "/proc/$1/ns/net" -ef /proc/self/ns/net ]; }
 pod_process() {
     for one in $(etcd_processes); do
-        [ "/proc/$one/root" -ef / ] || { echo "$one"; return; }
+        is_of_node "$one" || continue
+        [ ! -f /etc/kubernetes/pki/etcd/peer.crt ] || grep -qsa /etcd/peer.crt "/proc/$one/cmdline" || continue
+        echo "$one"
+        return
     done
+    return 0
 }
 """
 )

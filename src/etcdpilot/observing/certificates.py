@@ -86,7 +86,7 @@ async def look_at_certificates(
             seen += shown_rows(name, shown, inputs)
     for consumer, file in zip(consumers, of_consumers, strict=True):
         seen += listed_consumer_rows(consumer, file, inputs)
-    if wanted.encrypted:
+    if wanted.encrypted and not wanted.tls.issuer.renews_on_hosts:  # theirs are among the files
         seen += await unlisted_consumer_rows(looked, hosts, trusted, inputs)
     report = CertificateReport.of(wanted.name, now, seen)
     rows = await with_working_remedies(report.rows, looked, connection, inputs)
@@ -156,7 +156,9 @@ async def with_working_remedies(
     if any(isinstance(each, Known) and each.value.original != Absent() for _, each in looked):
         instead = {RENEW: APPLY}
     vital = [row for row in rows if row.has_expired(inputs.now) and is_vital(row)]
-    if vital and wanted.issues_certificates:
+    if wanted.tls.issuer.renews_on_hosts and any(row.has_expired(inputs.now) for row in rows):
+        instead = {RENEW: RESCUE}
+    elif vital and wanted.issues_certificates:
         is_of_authority = any(row.facts and row.facts.is_ca for row in vital)
         if is_of_authority:
             instead = dict.fromkeys((RENEW, APPLY, RESCUE), Command("pki rescue --new-ca"))
@@ -203,7 +205,7 @@ def controller_rows(inputs: CertificateInput) -> Iterator[CertificateRow]:
     for kept in inputs.recorded.beside:
         row = authority_row(kept, BESIDE, inputs)
         yield replace(row, age=other)
-    if inputs.recorded.operator is not None:
+    if inputs.recorded.operator is not None and not inputs.wanted.tls.issuer.renews_on_hosts:
         yield operator_row(inputs.recorded.operator, inputs)
     for client in issued_clients(inputs.state):
         yield client_row(client, inputs)

@@ -13,13 +13,13 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import THIS_MACHINE as THIS_MACHINE
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess, manager_of
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
 from etcdpilot.observing.consumers import consumers_in, files_on
-from etcdpilot.pki import kubeadm
 
 MISSING = Unknown("It is missing.")
 

@@ -10,6 +10,7 @@ from etcdpilot.drivers.interface import Driver
 from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.spec.files import FileObservation
@@ -17,7 +18,6 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in
 from etcdpilot.observing.consumers import consumers_in
 from etcdpilot.observing.used_certificates import Seen, facts_in, used_rows
-from etcdpilot.pki import kubeadm
 from etcdpilot.pki.reading import chain
 from etcdpilot.rendering.consumer_files import default_paths, named_paths
 

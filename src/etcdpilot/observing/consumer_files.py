@@ -11,9 +11,9 @@ from etcdpilot.files.reading import read_text
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.inputs import CONSUMER_TEMPLATE
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, KubeadmConfig
 from etcdpilot.rendering.consumer_files import default_paths, named_paths, password_user
 from etcdpilot.rendering.consumer_trust import SYSTEM, trusted_before
 from etcdpilot.state.directory import StateFolder
@@ -42,11 +42,28 @@ async def look_at_consumer(
         template = read_template(consumer)
         async with open_consumer(consumer) as host:
             observed = await look_at_files(consumer, host)
+            if consumer.is_static_pod:
+                observed = replace(observed, kubeadm=await look_at_kubeadm(host))
     except (HostFailed, Refused, SpecError) as error:
         return Unknown(" ".join(part for part in (error.what, error.why) if part), error.advice)
     except (OSError, ValueError) as error:
         return Unknown(f"{error}.")
     return Known(replace(observed, template=template, password=password))
+
+
+async def look_at_kubeadm(host: ConsumerHost) -> Known[KubeadmConfig] | Absent | Unknown:
+    from etcdpilot.hosts.kubeadm_config import read_config
+    from etcdpilot.rendering.kubeadm_config import external_etcd
+
+    try:
+        found = await read_config(host.runner)
+        if found is None:
+            return Absent()
+        return Known(KubeadmConfig(found.uid, external_etcd(found.text), found.api_servers))
+    except HostFailed as error:
+        return Unknown(" ".join(part for part in (error.what, error.why) if part))
+    except ValueError as error:
+        return Unknown(f"{error}.")
 
 
 async def look_at_files(consumer: ConsumerSpec, host: ConsumerHost) -> ConsumerObservation:

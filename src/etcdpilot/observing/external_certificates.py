@@ -10,9 +10,12 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
+from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import THIS_MACHINE, InstalledMember
 from etcdpilot.observing.certificates_here import (
     CertificatesHere,
@@ -27,7 +30,6 @@ from etcdpilot.observing.served_certificates import (
     port_at,
     served_row,
 )
-from etcdpilot.pki import kubeadm
 
 if TYPE_CHECKING:
     from etcdpilot.observing.used_certificates import Seen
@@ -103,6 +105,9 @@ def rows_here(
         here.kubeadm_directory,
         [name for path, name in names.items() if path in due],
     )
+    peer = f"{here.kubeadm_directory}/{kubeadm.PEER}"
+    if any(isinstance(x, CertificateRow) and x.path == peer and x.has_expired(now) for x in rows):
+        remedy = Remedy(remedy, "Or for all nodes at once.", Kubeadm().rescue)
     return [
         with_remedy(each, remedy)
         if isinstance(each, CertificateRow) and each.path in names

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 
+from etcdpilot.hosts import static_pods
 from etcdpilot.hosts.examining import RunScript
 from etcdpilot.hosts.programs import OF_ROOT
 from etcdpilot.hosts.remote_machine import read_from
@@ -21,10 +22,11 @@ from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.found import FoundMember
-from etcdpilot.model.state.installed import InstalledMember, LogSource
+from etcdpilot.model.state.installed import POD_LOG, InstalledMember, LogSource
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
 from etcdpilot.observing.failed_starts import examine
-from etcdpilot.observing.installations import MANIFEST, MENTIONS, POD_LOG, find_etcds
+from etcdpilot.observing.installations import MANIFEST, MENTIONS, find_etcds
+from etcdpilot.rendering.manifests import image_release
 from etcdpilot.rendering.running import running_options
 
 LARGEST = 1 << 20
@@ -51,12 +53,26 @@ async def members_on(host: SshHost, login: HostArgument) -> tuple[FoundMember, .
     """Those that run. If none has opened its database, as in a crash loop, those that are
     installed. ValueError for options that cannot be read."""
     processes = await host.survey()
-    if any(each.data for each in processes):
-        return tuple(of_process(login, each) for each in processes if each.data)
+    opened = tuple(of_process(login, each) for each in processes if each.data)
+    if opened and not any(each.in_container for each in processes):
+        return opened
     installed = await read_from(host, MENTIONS.pattern, find_etcds)
+    if opened:
+        return static_pods_among(opened, installed) or opened
     return tuple(of_files(login, each) for each in installed) or tuple(
         of_process(login, each) for each in processes
     )
+
+
+def static_pods_among(
+    running: tuple[FoundMember, ...], installed: tuple[InstalledMember, ...]
+) -> tuple[FoundMember, ...]:
+    """Only a manifest has the paths of the host. It also tells kubeadm's etcd from that of
+    any other pod on the node. Empty if a service runs one."""
+    if any(each.program for each in running):
+        return ()
+    pods = (of_files(running[0].login, x) for x in installed if isinstance(x.manager, Kubeadm))
+    return tuple(replace(x, runs=any(x.name == each.name for each in running)) for x in pods)
 
 
 def of_process(login: HostArgument, found: FoundEtcd) -> FoundMember:
@@ -129,6 +145,9 @@ async def release_of(host: SshHost, member: FoundMember, start: StartEvidence) -
     if member.program:
         printed = await runner(host)("asking for the release of etcd", ASK_RELEASE, member.program)
         said = printed.decode(errors="replace").removeprefix("etcd Version:").strip()
+    elif member.is_static_pod:
+        printed = await runner(host)("reading its manifest", static_pods.LOOK, "", "")
+        said = str(image_release(static_pods.pod_facts(printed).text) or "")
     logged = start.log.value.version if isinstance(start.log, Known) else ""
     return next((each for each in (said, logged) if RELEASE.fullmatch(each)), "")
 

@@ -13,6 +13,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateRow
+from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import (
@@ -29,7 +30,6 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.given_certificates import digests_of, read
 from etcdpilot.observing.used_certificates import Seen, used_rows, with_remedy
-from etcdpilot.pki import kubeadm
 from etcdpilot.pki.remedies import APPLY, RESCUE, IssuedBy, issue_again
 from etcdpilot.rendering.certificate_files import (
     certificate_files,
@@ -53,6 +53,8 @@ class CertificateInput:
     def issuer(self) -> IssuedBy:
         if (given := self.wanted.tls.issuer.provided_files) and given.imported:
             return IssuedBy.REQUEST
+        if self.wanted.tls.issuer.renews_on_hosts:
+            return IssuedBy.KUBEADM
         return IssuedBy.of(self.wanted.tls.issuer.issues_here)
 
     def trusted(self, name: str) -> bytes:

@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.spec.managers import MANIFESTS, K0s, K3s, Kubeadm, Manager, Rke2
-from etcdpilot.model.state.installed import InstalledMember, LogSource, MachineAccess
+from etcdpilot.model.state.installed import POD_LOG, InstalledMember, LogSource, MachineAccess
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
@@ -25,7 +25,6 @@ IN_CONTAINER = re.compile(r"(\S*/)?(docker|podman|nerdctl|ctr|rkt)\s")
 PROGRAMS = ("etcd", "k3s", "rke2", "k0s")
 MENTIONS = re.compile("/(" + "|".join(PROGRAMS) + ")")
 HOSTNAME = "/proc/sys/kernel/hostname"
-POD_LOG = LogSource(pods="/var/log/pods/kube-system_etcd-*/etcd")
 
 MANIFEST = f"{MANIFESTS}/etcd.yaml"
 # Where guides tell people to move it. Not /tmp: every user can write a manifest there.
@@ -183,7 +182,7 @@ def static_pods(machine: MachineAccess) -> Iterator[InstalledMember]:
 
 
 def pod_options(text: str) -> dict[str, str]:
-    from etcdpilot.observing.etcd_units import manifest_options
+    from etcdpilot.rendering.manifests import manifest_options
 
     options = manifest_options(text, with_host_paths=True)
     if not options.keys() & {"advertise-client-urls", "listen-client-urls"}:

@@ -13,9 +13,10 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation, Process, ServiceObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
-from etcdpilot.observing.etcd_units import manifest_options, unit_options
+from etcdpilot.observing.etcd_units import unit_options
 from etcdpilot.platforms.belonging import has_adopted_data
 from etcdpilot.rendering.certificate_files import certificate_files
+from etcdpilot.rendering.manifests import manifest_options
 from etcdpilot.rendering.running import running_options
 
 MOST_FILES = 20  # that a unit consists of

@@ -19,10 +19,10 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateRow, UnseenCertificate
 from etcdpilot.model.reports.evidence import MemberEvidence
+from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.handshake import HandshakeTarget, served_chain
-from etcdpilot.pki import kubeadm
 
 CHAIN_SECONDS = 0.7
 PORTS = {Purpose.SERVER: "client port", Purpose.PEER: "peer port"}

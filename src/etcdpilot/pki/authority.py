@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPub
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import (
     AUTHORITY_ATTRIBUTE,
+    DEFAULT_AUTHORITY_LIFETIME,
     AuthoritySpec,
     CertificateSpec,
     DistinguishedName,
@@ -97,6 +98,23 @@ def load_authority(
         )
     require_may_sign(certificate)
     return Authority(certificate, key, tuple(parents))
+
+
+def prolonged(authority: Authority, now: datetime) -> Authority:
+    """The same CA with a new validity. Its key and its subject stay, so what it has signed is still
+    accepted. SpecError if another CA has signed it."""
+    old = authority.certificate
+    if old.subject != old.issuer:
+        raise SpecError(
+            f"The CA {old.subject.rfc4514_string()} has expired, and cannot renew itself.",
+            remedy=f"Let {old.issuer.rfc4514_string()} sign it again.",
+        )
+    key, end = authority.key, now + DEFAULT_AUTHORITY_LIFETIME
+    builder = _builder(old.subject, old.subject, key.public_key(), now, end)
+    for each in old.extensions:
+        if not isinstance(each.value, x509.AuthorityKeyIdentifier):  # it may name the old serial
+            builder = builder.add_extension(each.value, each.critical)
+    return Authority(builder.sign(key, signing_hash(key)), key)
 
 
 def require_may_sign(certificate: x509.Certificate) -> None:

@@ -17,6 +17,7 @@ class IssuedBy(Enum):
     ETCDPILOT = "etcdpilot"
     USER = "user"  # etcdpilot gets the files from the user
     REQUEST = "request"  # the user has the requests of etcdpilot signed
+    KUBEADM = "kubeadm"  # on the nodes, when etcdpilot asks it to
     OTHER = "other"  # etcdpilot does not manage the cluster
     UNKNOWN = "unknown"
 
@@ -28,7 +29,7 @@ class IssuedBy(Enum):
 
 def issue_again(issuer: IssuedBy, what: str = "Issue it again", command: Command = RENEW) -> Advice:
     match issuer:
-        case IssuedBy.ETCDPILOT:
+        case IssuedBy.ETCDPILOT | IssuedBy.KUBEADM:
             return f"{what}: " + command
         case IssuedBy.USER:
             return f"{what}, replace the old files, and run: " + APPLY
@@ -44,7 +45,9 @@ def issue_again(issuer: IssuedBy, what: str = "Issue it again", command: Command
 
 
 def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice:
-    if issuer in (IssuedBy.USER, IssuedBy.REQUEST, IssuedBy.OTHER):
+    if issuer is IssuedBy.KUBEADM and expired:
+        return "Renew it with the same key, and restart the members: " + RESCUE
+    if issuer in (IssuedBy.USER, IssuedBy.REQUEST, IssuedBy.OTHER, IssuedBy.KUBEADM):
         return (
             "Create a new authority. First let all members and clients trust both, then issue all certificates from the "
             "new one."

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from etcdpilot.model.spec.cluster import ClusterSpec, HostKind
 from etcdpilot.platforms.interface import Platform
+from etcdpilot.platforms.kubeadm import StaticPods
 from etcdpilot.platforms.local import LocalProcesses
 from etcdpilot.platforms.systemd import SystemdServices
 
@@ -16,3 +17,5 @@ def platform_of(wanted: ClusterSpec) -> Platform:
             return LocalProcesses(wanted)
         case HostKind.SSH | HostKind.EXTERNAL:
             return SystemdServices(wanted)
+        case HostKind.KUBEADM:
+            return StaticPods(wanted)

@@ -97,6 +97,8 @@ def member_files(
     spec: ClusterSpec, member: MemberSpec, initial: InitialCluster, marker: Marker
 ) -> tuple[FileSpec, ...]:
     """The files of its service, the guard, and the marker last."""
+    if spec.abilities.follows_manager:
+        return ()
     owner = files_owner(spec, member)
     service = platform_of(spec).service_files(member, member_options(spec, member, initial))
     guard = FileSpec(guard_path(member), 0o755, owner, Text(GUARD))

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import (
     CLIENT_AUTHORITY,
     PEER_AUTHORITY,
@@ -225,6 +226,14 @@ def installed_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, ..
     """Files that somebody else keeps on the host. Only their presence and content are checked."""
     own = spec.certificate_paths(member)
     files = {getattr(own, role): role for role in reversed(ROLES)}
+    if spec.tls.issuer.renews_on_hosts:
+        directory = kubeadm.directory_on(spec, member)
+        for role, file in (
+            ("healthcheck", kubeadm.HEALTH_CHECK),
+            ("apiserver", kubeadm.API_SERVER),
+        ):
+            files[f"{directory}/{file}"] = f"{role}_cert"
+            files[f"{directory}/{file.removesuffix('.crt')}.key"] = f"{role}_key"
     return tuple(FileSpec(path, 0, "", InstalledFile(role)) for path, role in files.items())
 
 

@@ -231,7 +231,7 @@ def member_job(spec: ClusterSpec, member: MemberSpec) -> Job:
         member.name,
         *etcdctl(spec, member),
     )
-    unit = f"{member.service.unit}.service"
+    unit = f"{starter_of(member)}.service"
     return Job(timer_unit(member), spec.name, command, there.schedule, member_unit=unit)
 
 
@@ -254,13 +254,18 @@ def etcdctl(spec: ClusterSpec, member: MemberSpec) -> list[str]:
     return [*command, f"--cacert={files.client_ca}", f"--cert={cert}", f"--key={key}"]
 
 
+def starter_of(member: MemberSpec) -> str:
+    """The unit that starts it."""
+    return "kubelet" if member.is_static_pod else member.service.unit
+
+
 def timer_unit(member: MemberSpec) -> str:
-    return f"{member.service.unit}-backup"
+    return f"{'etcd' if member.is_static_pod else member.service.unit}-backup"
 
 
 def enabled_timer(member: MemberSpec) -> str:
     """The link that systemd makes when the timer is enabled, which then starts with the member."""
-    return f"{UNITS}/{member.service.unit}.service.wants/{timer_unit(member)}.timer"
+    return f"{UNITS}/{starter_of(member)}.service.wants/{timer_unit(member)}.timer"
 
 
 def script_path(member: MemberSpec) -> str:

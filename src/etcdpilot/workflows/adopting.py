@@ -13,6 +13,7 @@ from dataclasses import field, replace
 from datetime import UTC, datetime
 
 from etcdpilot.clusterfile.adopted import adopted_file, require_manageable
+from etcdpilot.clusterfile.adopted_pods import pods_file
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
@@ -67,7 +68,7 @@ Hosts = Mapping[HostArgument, SshHost]
 @dataclass(frozen=True, slots=True)
 class AdoptionOptions:
     """The arguments of `adopt`. `ca_key`: a file on this machine, or empty. `to_leave`: the members
-    will move to other hosts, so they may also be static pods."""
+    will move to other hosts, so static pods are described among services."""
 
     hosts: tuple[str, ...]
     name: str = ""  # empty: the one that etcdpilot gave it, or else prod
@@ -134,10 +135,13 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
         user=asked.user or (ROOT if needs_password(readings, ca_key) else ""),
         etcd_dir=asked.etcd_dir,
     )
-    text = adopted_file(cluster)
-    load(text)
-    conditions = conditions_of(found)
-    steps = next_steps(cluster, conditions, expired)
+    stays_in_pods = not asked.to_leave and any(each.is_static_pod for each in members)
+    text = pods_file(cluster) if stays_in_pods else adopted_file(cluster)
+    wanted, conditions = load(text).spec, conditions_of(found)
+    on_nodes = wanted.tls.issuer.renews_on_hosts
+    steps = Remedy(
+        wanted.manager.corrected(next_steps(cluster, conditions, expired, on_nodes=on_nodes))
+    )
     return Adoption(text, cluster, conditions, expired, found.doubt, steps)
 
 
@@ -182,7 +186,7 @@ async def read_hosts_of(
                 raise
             failures.append(failed)
             return MissingHost(login, f"its host cannot be reached ({failed.why.rstrip('.')})")
-        member = await member_on(hosts[login], login, to_leave=asked.to_leave)
+        member = await member_on(hosts[login], login)
         return member or MissingHost(login, "no etcd was found on its host")
 
     answers = await gather_all(*map(read, hosts))
@@ -200,7 +204,7 @@ def no_etcd(hosts: Hosts) -> Refused:
     )
 
 
-async def member_on(host: SshHost, login: HostArgument, *, to_leave: bool) -> FoundMember | None:
+async def member_on(host: SshHost, login: HostArgument) -> FoundMember | None:
     """The only etcd of a host. A unit without data does not count beside another one: a package
     may have left it."""
     found = await members_on(host, login)
@@ -220,24 +224,18 @@ async def member_on(host: SshHost, login: HostArgument, *, to_leave: bool) -> Fo
         )
     if not found:
         return None
-    require_adoptable(found[0], to_leave=to_leave)
+    require_adoptable(found[0])
     member = await with_authority(host, found[0])
     require_manageable(member)
     return member
 
 
-def require_adoptable(member: FoundMember, *, to_leave: bool) -> None:
-    if member.foreign_start or (member.is_static_pod and not to_leave):
-        how = member.foreign_start or "as a static pod of Kubernetes"
+def require_adoptable(member: FoundMember) -> None:
+    if member.foreign_start:
         raise Refused(
-            f"The etcd on {member.login.host} runs {how}.",
-            why="etcdpilot can only manage members that run as systemd services.",
-            remedy=Remedy("Use it through its endpoints:", Command("status --endpoints URL"))
-            if member.foreign_start
-            else Remedy(
-                "Move the cluster to other hosts, while it is in use:",
-                Command("migrate --from {} … --to HOST …", member.login.host),
-            ),
+            f"The etcd on {member.login.host} runs {member.foreign_start}.",
+            why="etcdpilot can only manage systemd services, and the static pods of kubeadm.",
+            remedy=Remedy("Use it through its endpoints:", Command("status --endpoints URL")),
         )
 
 

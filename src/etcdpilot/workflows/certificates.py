@@ -61,6 +61,8 @@ async def renew(context: ClusterContext) -> Plan:
     from etcdpilot.applying.clients import clients_here
     from etcdpilot.planning.commands.rotation import renewal_plan
 
+    if context.wanted.tls.issuer.renews_on_hosts:
+        return await renew_on_nodes(context, everything=True)
     clients = tuple(client for client, _ in clients_here(context.state))
     return renewal_plan(await looking.look_at_whole_cluster(context), clients)
 
@@ -71,10 +73,19 @@ async def renew_due(context: ClusterContext) -> Plan:
     from etcdpilot.planning.checks.certificates import is_running_out
     from etcdpilot.planning.commands.rotation import due_renewals_plan
 
+    if context.wanted.tls.issuer.renews_on_hosts:
+        return await renew_on_nodes(context, everything=False)
     now = context.clock.now()
     here = clients_here(context.state)
     clients = tuple(client for client, facts in here if is_running_out(facts, now))
     return due_renewals_plan(await looking.look_at_whole_cluster(context), clients)
+
+
+async def renew_on_nodes(context: ClusterContext, *, everything: bool) -> Plan:
+    from etcdpilot.planning.commands.kubeadm import renewal_on_nodes_plan
+
+    inputs = await looking.look_at_whole_cluster(context)
+    return renewal_on_nodes_plan(inputs, everything=everything)
 
 
 def rescue(*, new_authority: bool) -> Change:
@@ -104,6 +115,11 @@ def rescue(*, new_authority: bool) -> Change:
 async def plan_rescue(context: ClusterContext, *, new_authority: bool) -> Plan:
     from etcdpilot.planning.commands.rescue import rescue_plan
 
+    if context.wanted.tls.issuer.renews_on_hosts:
+        from etcdpilot.planning.commands.kubeadm import rescue_on_nodes_plan
+
+        inputs = await looking.look(context, looking.record_identity(context))
+        return rescue_on_nodes_plan(inputs, new_authority=new_authority, goes_on=bool(context.done))
     await recover_identity(context)
     inputs = await looking.look_with_consumers(context, looking.record_identity(context))
     return rescue_plan(inputs, new_authority=new_authority)
@@ -111,7 +127,9 @@ async def plan_rescue(context: ClusterContext, *, new_authority: bool) -> Plan:
 
 def is_lost(context: ClusterContext) -> bool:
     """Whether the state directory has no authorities, so that the members cannot be asked."""
-    return context.wanted.encrypted and not context.state.authorities()
+    wanted = context.wanted
+    needs_keys = wanted.encrypted and not wanted.tls.issuer.renews_on_hosts
+    return needs_keys and not context.state.authorities()
 
 
 async def recover_identity(context: ClusterContext) -> None:

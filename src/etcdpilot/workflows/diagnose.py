@@ -187,7 +187,7 @@ async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.N
     evidence = await ask_members(context.connection, context.wanted.roster, effort=effort)
     recorded = remember_identity(context.identity)
     evidence = with_recorded_members(evidence, context.wanted.roster, recorded)
-    return diagnosis_of(replace(evidence, managed=True))
+    return diagnosis_of(replace(evidence, managed=True, shown_manager=context.wanted.manager))
 
 
 def with_recorded_members(
@@ -228,6 +228,7 @@ async def diagnose_cluster(
     looking = asyncio.ensure_future(
         look_at_hosts(context.wanted, asked, context.hosts, HOST_SECONDS)
     )
+    of_kubeadm = asyncio.ensure_future(findings_about_kubeadm(context.wanted, known))
     evidence, (certificates, unseen), old_hosts, elsewhere, hosts = await asyncio.gather(
         ask_members(
             context.connection, context.wanted.roster, effort=effort or effort_after(earlier)
@@ -246,17 +247,33 @@ async def diagnose_cluster(
     evidence = replace(
         with_recorded_members(evidence, context.wanted.roster, recorded),
         managed=True,
+        shown_manager=context.wanted.manager,
         hosts=tuple(with_log(context.wanted, with_cause(name, host)) for name, host in hosts),
         consumers=tuple(x for name, each in texts.items() for x in consumers_in(name, each)),
         probes=tuple(x for name, each in texts.items() for x in probes_in(name, each)),
         desired=replace(desired_state(context, inputs), auth=await compare_auth(context, inputs)),
-        findings=(*certificates, *still_installed(old_hosts, context.wanted, recorded)),
+        findings=(
+            *certificates,
+            *still_installed(old_hosts, context.wanted, recorded),
+            *await of_kubeadm,
+        ),
         returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
         certificates_at=known.certificates_at if known else evidence.now,
         unseen_certificates=unseen,
     )
     evidence = await with_managed_starts(evidence, context, earlier)
     return diagnosis_of(await look_deeper(evidence, context.connection) if deep else evidence)
+
+
+async def findings_about_kubeadm(
+    wanted: ClusterSpec, known: ClusterEvidence | None
+) -> tuple[Finding, ...]:
+    """Looked for as seldom as those about certificates, with which they are kept."""
+    if known is not None or not any(each.is_static_pod for each in wanted.consumers):
+        return ()
+    from etcdpilot.workflows.kubeadm_config import look_for_findings
+
+    return await look_for_findings(wanted)
 
 
 def diagnosis_of(evidence: ClusterEvidence) -> Diagnosis:

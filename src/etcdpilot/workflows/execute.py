@@ -236,6 +236,11 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
     before = text = read_text(path)
     wanted, warnings = cluster_file.interpret(text, path)
     wanted_before = wanted
+    if wanted.abilities.follows_manager:
+        from etcdpilot.planning.commands.kubeadm import left_to_manager
+
+        if refusal := left_to_manager(change.command, wanted):
+            raise refusal.error
     if change.edit is not None:
         if wanted.adopted is not None and state.identity() is None:
             # Its first records must have the members and the release from before the edit.
@@ -275,6 +280,9 @@ async def run_stage(
     )
     keep_root_password(state, context.connection.accepted_password, works=True)
     steps = len(context.done)
+    if wanted.abilities.follows_manager:
+        forget_removed(context)
+        wanted = context.wanted
     status: Status | None
     if change.goal is not Goal.MATCH_FILE:
         is_judged = steps and change.goal is Goal.KEEP_HEALTHY

@@ -8,15 +8,17 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.clusterfile.edit import add_member, move_member, remove_member, set_host, set_member
 from etcdpilot.files.reading import read_text
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.planning.commands.external_members import leave_plan
 from etcdpilot.planning.converge.membership import ABSENT
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import MACHINES
 from etcdpilot.workflows import cluster_file, external_members, opening, operations
-from etcdpilot.workflows.execute import Change, CurrentFile
+from etcdpilot.workflows.execute import Change, CurrentFile, Goal
 from etcdpilot.workflows.machines import note_second_replacement
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.selected import SelectedCluster
@@ -94,6 +96,19 @@ def remove(name: str) -> Change:
         edit,
         waived=frozenset({ABSENT}),
     )
+
+
+def dismiss(name: str) -> Change:
+    """The member only leaves the member list. Its host is left to its manager."""
+
+    async def plan(context: ClusterContext) -> Plan:
+        inputs = await external_members.look(context)
+        ids = {as_hex(entry.id): listed for listed, entry in inputs.entries.items()}
+        if name not in inputs.entries and name not in ids and name not in context.wanted.names:
+            raise external_members.unknown(context, name)
+        return leave_plan(inputs, ids.get(name, name))
+
+    return Change(f"member remove {name}", plan, goal=Goal.KEEP_HEALTHY)
 
 
 def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, cast
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of, open_tunnels
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Problem
 from etcdpilot.model.spec.bootstrap import with_settled
-from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, Discovery
+from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, Discovery, MemberSpec
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.observing.clock import Clock, SystemClock
@@ -115,7 +116,15 @@ async def open_again(
 async def open_through(
     hosts: ClusterHosts, wanted: ClusterSpec, state: StateFolder, warnings: tuple[Problem, ...]
 ) -> AsyncIterator[ClusterContext]:
-    former, before = former_machines(wanted, state)
+    former: tuple[MemberSpec, ...]
+    before: tuple[MemberSpec, ...]
+    if wanted.abilities.follows_manager:
+        from etcdpilot.workflows.following import as_it_is_now
+
+        wanted = await as_it_is_now(wanted, state, hosts)
+        former, before = (), ()
+    else:
+        former, before = former_machines(wanted, state)
     hosts.wanted = wanted = with_kept_timers(replace(wanted, former=former, before=before), state)
     written = await with_addresses_read(wanted, state, hosts)
     hosts.wanted = wanted = with_settled(written, state.read(BOOTSTRAP))
@@ -123,7 +132,7 @@ async def open_through(
         from etcdpilot.workflows.adopted_state import fill_state
 
         await fill_state(wanted, state, hosts)
-    elif wanted.tls.issuer.borrows_operator:
+    elif wanted.tls.issuer.borrows_operator and not wanted.abilities.follows_manager:
         from etcdpilot.workflows.adopted_state import renew_copy
 
         await renew_copy(wanted, state, hosts)
@@ -132,6 +141,9 @@ async def open_through(
     context = ClusterContext(wanted, state, hosts, connection, warnings=warnings, written=written)
     try:
         yield context
+    except EtcdpilotError as error:
+        error.advice = Remedy(wanted.manager.corrected(error.advice))
+        raise
     finally:
         await context.connection.close()
 

@@ -46,7 +46,9 @@ async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False
     if with_hosts and (stopped := to_look_up(found, context)):
         found = await with_hosts_of(stopped, found, context)
     found = replace(found, backups=known_backups(context))
-    return at_a_glance(found, context.clock.now(), managed=True)
+    return at_a_glance(
+        found, context.clock.now(), managed=True, shown_manager=context.wanted.manager
+    )
 
 
 def to_look_up(status: Status, context: ClusterContext) -> list[str]:

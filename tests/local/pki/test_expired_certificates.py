@@ -106,6 +106,7 @@ class Node:
 
     def follow(self, finding):
         lines = [each["line"] for each in finding["commands"]]
+        lines = [each for each in lines if not each.startswith("etcdpilot")]  # they need SSH
         assert [self.shell("sh", "-c", line).code for line in lines] == [0] * len(lines)
         return {line.removeprefix("kubeadm certs renew ") for line in lines}
 
@@ -145,7 +146,9 @@ def test_on_a_kubeadm_node_the_commands_name_the_files_and_how_kubeadm_renews_th
         said = " ".join((ended.out + ended.err).split())
         assert ended.code and "expired on" in said and "kubeadm certs renew etcd-peer" in said, said
         assert "To use it, run this as root" not in said
-    assert node.follow(node.run("doctor", "-o", "json").document["findings"][0]) == {*OF_KUBEADM}
+    first = node.run("doctor", "-o", "json").document["findings"][0]
+    assert first["commands"][-1]["line"] == "etcdpilot pki rescue" and "adopt" in first["remedy"]
+    assert node.follow(first) == {*OF_KUBEADM}
     node.is_well()
 
 

@@ -41,7 +41,9 @@ if TYPE_CHECKING:
 def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
     """Bring back a cluster whose certificates have expired. Stops all members, writes new
     certificates and starts the members together. The data is not touched. Then the programs that
-    the cluster file lists under `consumers` get new certificates."""
+    the cluster file lists under `consumers` get new certificates.
+
+    On the nodes of kubeadm, it lets kubeadm renew them, and waits for the API servers."""
     from etcdpilot.workflows import certificates
     from etcdpilot.workflows.execute import execute
 
@@ -64,6 +66,10 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
     """If the CA keys are lost, it is not possible to check from here whether the cluster works. So
     on real hosts, the user must confirm with its name."""
     name = context.wanted.name
+    if context.wanted.tls.issuer.renews_on_hosts:
+        if not yes and meant != name:
+            confirm("Carry out these steps?")
+        return
     if not lost or not context.wanted.abilities.is_confirmed_by_name:
         if not yes and meant != name:
             confirm(f"Stop every member of {name}, write its certificates, and start it again?")
@@ -83,7 +89,7 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
 
 def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> Advice:
     lines: list[Advice | Command] = ["\nCheck it:    " + Command("health")]
-    if new_ca:
+    if new_ca and chosen.wanted.issues_certificates:
         who = "Every other client" if chosen.wanted.consumers else "Every client"
         lines += [
             f"{who} must trust the new authority ({Path(chosen.state) / 'ca.crt'}) and needs a new certificate:",

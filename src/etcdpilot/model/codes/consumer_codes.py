@@ -75,6 +75,18 @@ CONSUMER_CODES: dict[str, Explanation] = {
         + Command.shell("etcdctl lease revoke ID")
         + ".",
     ),
+    "CONS-010": Explanation(
+        "kubeadm's configuration does not name the members",
+        "The ConfigMap kubeadm-config has `etcd.local`, or other endpoints, although the API servers use this cluster.",
+        "`kubeadm upgrade` points every kube-apiserver at an etcd that is gone, and no control plane node can join.",
+        "Let etcdpilot write `etcd.external`: " + Command("apply") + ".",
+    ),
+    "CONS-011": Explanation(
+        "A kube-apiserver is missing from the consumers",
+        "Kubernetes has an API server on a node that the cluster file does not list. It may have joined later.",
+        "Nothing renews its client certificate, or tells it about new members.",
+        "Add its host to `consumers`, and run " + Command("apply") + ".",
+    ),
     "AUTH-006": Explanation(
         "Clients get “permission denied”",
         "The metrics count at least 10 such answers since the members started. They name the call, but neither the "

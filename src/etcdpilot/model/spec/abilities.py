@@ -5,6 +5,7 @@ No ability has a default, so a new platform has to answer all of them.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
@@ -40,6 +41,11 @@ class Abilities:
     runs_binaries_in_place: bool
     # A member can be enabled, and then starts without etcdpilot.
     starts_at_boot: bool
+    # A member that was stopped does not start at boot, and one that was started does.
+    stays_stopped: bool
+    # Something else decides on the members, their release and their options. etcdpilot follows it,
+    # and writes no service and no marker.
+    follows_manager: bool
     # Members can take backups on a schedule.
     has_timers: bool
     # `up` creates the cluster, and is the usual way to start it. Otherwise `apply` is.
@@ -65,6 +71,8 @@ OF_LOCAL_PROCESSES = Abilities(
     installs_binaries=False,
     runs_binaries_in_place=True,
     starts_at_boot=False,
+    stays_stopped=False,
+    follows_manager=False,
     has_timers=False,
     is_created_by_up=True,
     is_confirmed_by_name=False,
@@ -84,12 +92,23 @@ OF_SYSTEMD = Abilities(
     installs_binaries=True,
     runs_binaries_in_place=False,
     starts_at_boot=True,
+    stays_stopped=False,
+    follows_manager=False,
     has_timers=True,
     is_created_by_up=False,
     is_confirmed_by_name=True,
     lock=LockPlace.HOSTS,
     start_seconds=120.0,
     retry_seconds=15.0,  # three starts: systemd restarts a member every five seconds
+)
+
+# Its binaries are only for restores and backups: the pods run those of their image.
+OF_STATIC_PODS = replace(
+    OF_SYSTEMD,
+    stays_stopped=True,
+    follows_manager=True,
+    start_seconds=300.0,
+    retry_seconds=150.0,  # while an API server hangs, the kubelet needs two minutes to start a pod
 )
 
 OF_EXTERNAL_CLUSTERS = Abilities(
@@ -103,6 +122,8 @@ OF_EXTERNAL_CLUSTERS = Abilities(
     installs_binaries=False,
     runs_binaries_in_place=False,
     starts_at_boot=False,
+    stays_stopped=False,
+    follows_manager=False,
     has_timers=False,
     is_created_by_up=False,
     is_confirmed_by_name=True,

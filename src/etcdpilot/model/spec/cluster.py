@@ -22,12 +22,14 @@ from etcdpilot.model.member_refs import earlier, retired
 from etcdpilot.model.spec.abilities import (
     OF_EXTERNAL_CLUSTERS,
     OF_LOCAL_PROCESSES,
+    OF_STATIC_PODS,
     OF_SYSTEMD,
     Abilities,
 )
 from etcdpilot.model.spec.issuers import Issuer
 from etcdpilot.model.spec.logins import HostKeys as HostKeys
 from etcdpilot.model.spec.logins import Ssh as Ssh
+from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Manager
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupSpec
@@ -43,6 +45,7 @@ class HostKind(Enum):
 
     LOCAL = "local"  # child processes of this machine
     SSH = "ssh"  # systemd services of other machines
+    KUBEADM = "kubeadm"  # static pods on the nodes of kubeadm
     EXTERNAL = "external"  # not managed by etcdpilot, which only uses the endpoints of etcd
 
 
@@ -381,8 +384,15 @@ class ClusterSpec:
                 return OF_LOCAL_PROCESSES
             case HostKind.SSH:
                 return OF_SYSTEMD
+            case HostKind.KUBEADM:
+                return OF_STATIC_PODS
             case HostKind.EXTERNAL:
                 return OF_EXTERNAL_CLUSTERS
+
+    @property
+    def manager(self) -> Manager:
+        """Whose commands take the place of those that etcdpilot leaves to it."""
+        return AdoptedKubeadm() if self.kind is HostKind.KUBEADM else PLAIN
 
     @property
     def has_hosts(self) -> bool:

@@ -6,9 +6,12 @@ from dataclasses import field
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.logins import Ssh
+
+NO_KUBEADM = Absent()
 
 
 class Program(Enum):
@@ -117,6 +120,11 @@ class ConsumerSpec:
         return f"{self.name} on {self.host}" if self.host else self.name
 
     @property
+    def is_static_pod(self) -> bool:
+        """Whether it is an API server that kubeadm may have written."""
+        return self.program is Program.KUBE_APISERVER and self.file == DEFAULTS[self.program].file
+
+    @property
     def waiting(self) -> str:
         """A file that exists while the program has not read its new settings yet."""
         return f"{self.certificates}/reload-needed"
@@ -138,6 +146,19 @@ class ConsumerSpec:
 
 
 @dataclass(frozen=True, slots=True)
+class KubeadmConfig:
+    """What kubeadm says in the Kubernetes cluster with the ID `cluster`. `endpoints`: empty if it
+    runs etcd itself. `api_servers`: the addresses of their nodes."""
+
+    cluster: str
+    endpoints: tuple[str, ...]
+    api_servers: tuple[str, ...] = ()
+
+    def names(self, urls: tuple[str, ...]) -> bool:
+        return {each.rstrip("/") for each in self.endpoints} == set(urls)
+
+
+@dataclass(frozen=True, slots=True)
 class ConsumerObservation:
     """Files of a consumer. `template`: the text of its template on this machine. `password`: that
     of its etcd user; empty if it needs none. `shared`: paths that are links, or that lead to the
@@ -148,6 +169,7 @@ class ConsumerObservation:
     template: str = ""
     password: str = field(default="", repr=False)
     shared: frozenset[str] = frozenset()
+    kubeadm: Known[KubeadmConfig] | Absent | Unknown = NO_KUBEADM
 
     def file(self, path: str) -> FileObservation | None:
         return next((file for file in self.files if file.path == path), None)

@@ -25,6 +25,8 @@ class Issuer:
     copies_operator: bool
     # etcdpilot has no client certificate of its own, and uses one from a member.
     borrows_operator: bool
+    # The CA key is on the hosts, and etcdpilot lets kubeadm renew the certificates there.
+    renews_on_hosts: bool
     # The user's files on this machine. They are checked before each plan.
     provided_files: GivenFiles | None
     provided_authority: Signer | None
@@ -38,6 +40,7 @@ def own_issuer(signer: Signer | None = None) -> Issuer:
         installs_files=True,
         copies_operator=False,
         borrows_operator=False,
+        renews_on_hosts=False,
         provided_files=None,
         provided_authority=signer,
     )
@@ -51,6 +54,7 @@ def given_issuer(files: GivenFiles) -> Issuer:
         installs_files=True,
         copies_operator=True,
         borrows_operator=False,
+        renews_on_hosts=False,
         provided_files=files,
         provided_authority=None,
     )
@@ -64,9 +68,14 @@ def installed_issuer() -> Issuer:
         installs_files=False,
         copies_operator=False,
         borrows_operator=True,
+        renews_on_hosts=False,
         provided_files=None,
         provided_authority=None,
     )
+
+
+def kubeadm_issuer() -> Issuer:
+    return replace(installed_issuer(), renews_on_hosts=True)
 
 
 def external_issuer() -> Issuer:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import ClassVar
 
 from etcdpilot.libs.values import dataclass
@@ -106,8 +107,16 @@ class Manager:
         return Remedy()
 
     @property
+    def rescue(self) -> Remedy:
+        """Empty unless etcdpilot can renew the certificates of all members."""
+        return Remedy()
+
+    @property
     def joining(self) -> Remedy:
         return Remedy(Command("member add NAME HOST"))
+
+    def rejoining(self, nodes: tuple[str, ...]) -> Remedy:
+        return Remedy(*map(self.after_removal, nodes), self.joining)
 
     def leaving(self, member: Word) -> Remedy:
         return Remedy(Command("member remove {}", member), self.after_removal(member))
@@ -144,7 +153,7 @@ class Manager:
 
     def steps_for(self, command: Command) -> Remedy | None:
         """What takes the place of a command of etcdpilot. None if it works as it is."""
-        if not self.owns_members:
+        if not self.owns_members or not command.selects:  # that is one of its own steps
             return None
         if command.verb == "member replace" and command.arguments:
             return self.replacement(command.arguments[0])
@@ -238,9 +247,11 @@ class Kubeadm(Manager):
             Command.shell("kubeadm join … --control-plane --certificate-key KEY"),
         )
 
-    def deletion(self, node: Word) -> Command:
+    def deletion(self, *nodes: Word) -> Command:
         """root has no kubeconfig of its own as a rule."""
-        return Command.shell("kubectl --kubeconfig /etc/kubernetes/admin.conf delete node {}", node)
+        return Command.shell(
+            "kubectl --kubeconfig /etc/kubernetes/admin.conf delete node {}", nodes
+        )
 
     def after_removal(self, member: Word) -> Remedy:
         deletion = Remedy("On a control plane node that works:", self.deletion(member))
@@ -254,35 +265,55 @@ class Kubeadm(Manager):
 
     @property
     def restoring(self) -> Remedy:
-        if self.parked:
-            note = "Here, etcd.yaml was moved away before. Leave it out of those commands, and put it back last:"
-            return Remedy(self.elsewhere.restoring, note, self.start)
-        if not self.is_stacked:
-            return Remedy(
-                "Stop kube-apiserver on every control plane node. Then stop etcd on each of its hosts, and wait "
-                "until it has ended:",
-                self.stop,
-                "On each, rename the data directory, and restore the same snapshot. etcdutl is in etcd's release archive:",
-                RESTORE,
-                f"{RESTORE_VALUES} The values are in etcd.yaml. Then, on every host:",
-                self.elsewhere.resume,
-                "Start kube-apiserver again.",
-            )
+        return self.through_adoption(Command("restore FILE"))
+
+    @property
+    def recovery(self) -> Remedy:
+        return self.through_adoption(Command("recover quorum"))
+
+    @property
+    def rolling_restart(self) -> Remedy:
+        return self.through_adoption(Command("restart"))
+
+    @property
+    def rescue(self) -> Remedy:
+        return self.through_adoption(Command("pki rescue"))
+
+    def through_adoption(self, repair: Command) -> Remedy:
         return Remedy(
-            "Stop etcd and kube-apiserver on every control plane node, and wait until they have ended:",
-            Command.shell(
-                "mv {}/etcd.yaml {}/kube-apiserver.yaml /etc/kubernetes/", *[MANIFESTS] * 2
-            ),
-            "On each, rename the data directory, and restore the same snapshot. etcdutl is in etcd's release archive:",
-            RESTORE,
-            f"{RESTORE_VALUES} The values are in etcd.yaml. Then, on every node:",
-            Command.shell(
-                "mv /etc/kubernetes/etcd.yaml /etc/kubernetes/kube-apiserver.yaml {}/", MANIFESTS
-            ),
-            Command.shell("systemctl restart {}", self.unit),
-            "Delete each node that is gone for good:",
-            self.deletion(Placeholder("NAME")),
+            "On a machine that reaches the nodes with SSH, describe the cluster, and let etcdpilot do it:",
+            Command("adopt HOST… > cluster.yaml", selects=False),
+            replace(repair, selects=False),
         )
+
+    def rejoining(self, nodes: tuple[str, ...]) -> Remedy:
+        """For nodes that a restore has left out."""
+        return Remedy(
+            "On a control plane node that works, delete the nodes that are no members any more:",
+            self.deletion(*nodes),
+            "Before one of them joins again, run " + Command.shell("kubeadm reset") + " on it.",
+            self.joining,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class AdoptedKubeadm(Kubeadm):
+    """With a cluster file, so the repairs of etcdpilot work as they are."""
+
+    @property
+    def elsewhere(self) -> Manager:
+        return self
+
+    @property
+    def renewal(self) -> Remedy:
+        return Remedy("Let kubeadm renew them:", Command("pki rescue"))
+
+    def through_adoption(self, repair: Command) -> Remedy:
+        return Remedy(repair)
+
+    def steps_for(self, command: Command) -> Remedy | None:
+        is_left_to_it = command.verb in ("member add", "member replace", "upgrade")
+        return Kubeadm.steps_for(self, command) if is_left_to_it else None
 
 
 @dataclass(frozen=True, slots=True)

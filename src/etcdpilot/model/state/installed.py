@@ -56,6 +56,9 @@ class LogSource:
         return Command.shell("journalctl -u {} -n 50", self.unit)
 
 
+POD_LOG = LogSource(pods="/var/log/pods/kube-system_etcd-*/etcd")
+
+
 @dataclass(frozen=True, slots=True)
 class InstalledMember:
     """Its paths are those of its machine."""

@@ -19,6 +19,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.spec.files import FileObservation
     from etcdpilot.model.spec.users import AuthObservation
     from etcdpilot.model.state.last_run import LastRun
+    from etcdpilot.model.state.nodes import NodeObservation
     from etcdpilot.model.state.used_certificates import UsedCertificate
 
 ABSENT = Absent()
@@ -156,6 +157,7 @@ class HostObservation:
     installed: bool = True  # whether etcdpilot has installed `binary`; not asked for local members
     # The certificates with which its member was adopted, while it uses them.
     original: Known[tuple[UsedCertificate, ...]] | Absent | Unknown = ABSENT
+    node: NodeObservation | None = None  # only of static pods
 
     @property
     def runs(self) -> bool:

@@ -40,6 +40,22 @@ class UpdateConsumer(KeepsMembership, HasReason):
 
 
 @dataclass(frozen=True, slots=True)
+class UpdateKubeadm(KeepsMembership):
+    """Write the members as `etcd.external` into kubeadm's ConfigMap, on the host of a consumer."""
+
+    consumer: str
+    urls: tuple[str, ...]
+    paths: tuple[str, ...]  # CA, certificate, key
+
+    traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL | Trait.PART_OF_ROTATION
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return "write the members into kubeadm's ClusterConfiguration"
+
+
+@dataclass(frozen=True, slots=True)
 class RenewClients(KeepsMembership):
     """Issue certificates of `pki client` again, in the directories where it has written them.
     Changes only this machine. `clients`: name and directory."""

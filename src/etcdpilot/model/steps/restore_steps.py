@@ -78,6 +78,7 @@ class ProveRestored(KeepsMembership):
 
     members: tuple[str, ...]
     source: str
+    is_last: bool = True  # otherwise a later step completes the restore
 
     traits = Trait.HARMLESS
     signs = False

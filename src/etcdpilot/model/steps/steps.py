@@ -24,6 +24,7 @@ from etcdpilot.model.steps.consumer_steps import (
     RenewClients,
     ResumeFailover,
     UpdateConsumer,
+    UpdateKubeadm,
 )
 from etcdpilot.model.steps.member_steps import (
     AddLearner,
@@ -34,6 +35,7 @@ from etcdpilot.model.steps.member_steps import (
     StartLearner,
     UpdateMember,
 )
+from etcdpilot.model.steps.node_steps import NodeStep
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckOldRelease,
@@ -363,9 +365,11 @@ Step = (
     | ActivateRestoredData
     | ProveRestored
     | UpdateConsumer
+    | UpdateKubeadm
     | PauseFailover
     | ResumeFailover
     | RenewClients
+    | NodeStep
     | SpaceStep
     | StartTimers
     | StopTimers

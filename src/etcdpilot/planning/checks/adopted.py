@@ -36,6 +36,8 @@ def is_as_found(wanted: ClusterSpec, host: HostObservation) -> bool:
 
 def is_untouched(wanted: ClusterSpec, host: HostObservation) -> bool:
     """Whether the host has the member's data, and nothing that etcdpilot has written."""
+    if wanted.abilities.follows_manager:
+        return True  # also after a restore
     return has_adopted_data(wanted, host) and isinstance(host.marker, Absent)
 
 
@@ -128,7 +130,9 @@ def renewing_originals(inputs: PlanningInput, names: tuple[str, ...]) -> Remedy:
 
 
 def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """The kubelet starts such members, and would undo every change. They can only leave."""
+    """Static pods beside services, during `migrate`. They can only leave."""
+    if inputs.wanted.abilities.follows_manager:
+        return
     pods = {each.name for each in inputs.wanted.members if each.is_static_pod}
     for step in steps:
         changed = pods & set(step.hosts)

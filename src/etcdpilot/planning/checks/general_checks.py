@@ -24,6 +24,7 @@ from etcdpilot.planning.checks.lifetimes import (
     late_clock_refusals,
     reload_warnings,
 )
+from etcdpilot.planning.checks.nodes import node_refusals, with_control_plane
 from etcdpilot.planning.checks.ownership import (
     foreign_cluster_refusals,
     ownership_refusals,
@@ -48,6 +49,7 @@ CheckName = Literal[
     "cluster ID",
     "learners",
     "static pods",
+    "nodes",
     "stopped majority",
     "alarms",
     "expiry",
@@ -83,6 +85,7 @@ CHECKS = (
     ),
     GeneralCheck("learners", Trait.NEEDS_MAJORITY, learner_support_refusals),
     GeneralCheck("static pods", Trait.INSTALLS | Trait.RESTARTS, static_pod_refusals),
+    GeneralCheck("nodes", Trait.STARTS | Trait.PART_OF_RENEWAL, node_refusals),
     GeneralCheck("stopped majority", Trait.MAY_COST_QUORUM, stopped_majority_refusals),
     GeneralCheck("alarms", Trait.BLOCKED_BY_ALARM, alarm_refusals),
     GeneralCheck("expiry", Trait.MEETS_PEERS_AGAIN, expiry_refusals),
@@ -108,10 +111,12 @@ def plan_of(
     """The planner's own `refusals` come first. They and the `warnings` are read only if the
     premises hold."""
     name, start, steps = inputs.wanted.name, inputs.observed.membership, tuple(steps)
-    first = upgrade_first(inputs)
+    first, corrected = upgrade_first(inputs), inputs.wanted.manager.corrected
 
     def with_workable_advice(found: Iterable[Refusal]) -> tuple[Refusal, ...]:
-        return tuple(replace(each, remedy=workable(each.remedy, first)) for each in found)
+        return tuple(
+            replace(each, remedy=corrected(workable(each.remedy, first))) for each in found
+        )
 
     for premise in selected(PREMISES, steps, without or {}):
         if failed := with_workable_advice(premise.refusals(inputs, steps)):
@@ -120,8 +125,10 @@ def plan_of(
     for check in selected(CHECKS, steps, without or {}):
         found += check.refusals(inputs, steps)
     if steps or not found:
-        steps = with_failover_paused(inputs, steps)
-    warnings = tuple(workable(each, first) for each in (*warnings, *reload_warnings(inputs, steps)))
+        steps = with_failover_paused(inputs, with_control_plane(inputs, steps))
+    warnings = tuple(
+        corrected(workable(each, first)) for each in (*warnings, *reload_warnings(inputs, steps))
+    )
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
     return Plan(name, start, planned, with_workable_advice(found), warnings)
 

@@ -186,7 +186,7 @@ def about_to_end(
     step: Step, member: str, path: str, facts: CertificateFacts, inputs: PlanningInput
 ) -> Refusal:
     remedy = Remedy("Renew them first. This does not restart members:", Command("pki renew"))
-    if not inputs.wanted.tls.issuer.issues_here:
+    if not (inputs.wanted.tls.issuer.issues_here or inputs.wanted.tls.issuer.renews_on_hosts):
         remedy = Remedy("Replace them first. This does not restart members:", Command("apply"))
     return Refusal(
         f"Cannot {step.title}: certificates have expired or are about to expire.",

@@ -86,18 +86,23 @@ def expired_files(readings: Sequence[MemberReading], now: datetime) -> tuple[Use
 
 
 def next_steps(
-    cluster: AdoptedCluster, members: Sequence[MemberCondition], expired: Sequence[UsedCertificate]
+    cluster: AdoptedCluster,
+    members: Sequence[MemberCondition],
+    expired: Sequence[UsedCertificate],
+    *,
+    on_nodes: bool = False,
 ) -> Remedy:
-    """Empty if all members work."""
+    """Empty if all members work. `on_nodes`: kubeadm renews the certificates, and keeps its CA."""
     voters = [each for each in members if each.is_voter]
     able = (Condition.WORKS, Condition.WAITS, Condition.STOPPED, Condition.CRASHES)
     can_work = Quorum(len(voters), sum(each.condition in able for each in voters)).holds
     needs_new_ca = cluster.ca_key_lost or any(each.purpose is None for each in expired)
+    needs_new_ca = needs_new_ca and not on_nodes
     steps = (
         *(with_quorum(members, expired, new_ca=needs_new_ca) if can_work else ()),
         *(() if can_work else without_quorum(members, new_ca=needs_new_ca)),
     )
-    return Remedy(*steps, with_ca_key(cluster) if cluster.ca_key_lost else "")
+    return Remedy(*steps, with_ca_key(cluster) if cluster.ca_key_lost and not on_nodes else "")
 
 
 def named(members: Sequence[MemberCondition], *conditions: Condition) -> tuple[str, ...]:
@@ -154,7 +159,7 @@ def rescue(*, new_ca: bool) -> Remedy:
             "Create a new CA. Every client then needs a new certificate and the new ca.crt:",
             Command("pki rescue --new-ca"),
         )
-    return Remedy("Restart the members with new certificates:", Command("pki rescue"))
+    return Remedy("Give the members new certificates:", Command("pki rescue"))
 
 
 def with_ca_key(cluster: AdoptedCluster) -> Remedy:

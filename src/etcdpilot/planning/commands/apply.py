@@ -53,6 +53,7 @@ from etcdpilot.planning.converge.consumers import (
 )
 from etcdpilot.planning.converge.differences import file_changes
 from etcdpilot.planning.converge.encryption import tls_migration_refusals, tls_migration_warnings
+from etcdpilot.planning.converge.kubeadm_config import kubeadm_updates, kubeadm_warnings
 from etcdpilot.planning.converge.last_certificates import first_renewal
 from etcdpilot.planning.converge.membership import (
     ABSENT,
@@ -80,9 +81,17 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
 
     `waived`: names of checks to skip, REDUCED_REDUNDANCY, ABSENT and WHOLE.
     """
-    wanted, observed, formed = inputs.wanted, inputs.observed, inputs.has_formed
     if (not_ours := plan_of(inputs)).refusals:
         return not_ours
+    if inputs.wanted.abilities.follows_manager:
+        from etcdpilot.planning.commands.kubeadm import upkeep_plan
+
+        return upkeep_plan(inputs)
+    return converging_plan(inputs, waived)
+
+
+def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
+    wanted, observed, formed = inputs.wanted, inputs.observed, inputs.has_formed
     about_members = (*returned_refusals(inputs), *membership_refusals(inputs, waived))
     refusals = [
         *about_members,
@@ -116,7 +125,7 @@ def plan(inputs: PlanningInput, waived: frozenset[str] = frozenset()) -> Plan:
     steps = tuple(without_repetition(changing) if formed else build(inputs))
     # Before authentication is enabled, after which other certificates take the backups.
     steps = with_member_schedules(inputs, steps)
-    steps = with_users(inputs, with_consumers(inputs, steps))
+    steps = (*with_users(inputs, with_consumers(inputs, steps)), *kubeadm_updates(inputs))
     needs_all_hosts = not formed or not observed.reachable
     if needs_all_hosts and (unseen := tuple(unreachable_refusals(wanted.names, observed))):
         return plan_of(inputs, refusals=unseen)
@@ -158,6 +167,7 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
     yield from removal_warnings(inputs, steps)
     yield from client_warnings(inputs, steps)
     yield from consumer_warnings(inputs)
+    yield from kubeadm_warnings(inputs)
     yield from user_warnings(inputs, steps)
     yield from tls_migration_warnings(inputs) if formed else hardware_warnings(wanted, observed)
 

@@ -58,6 +58,13 @@ from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.given import given_refusals
 from etcdpilot.planning.checks.learners import upgrade_first
+from etcdpilot.planning.checks.nodes import (
+    EXPIRED,
+    Due,
+    control_planes,
+    expired_on_nodes,
+    renewal_steps,
+)
 from etcdpilot.planning.checks.v2_api import serving_v2
 from etcdpilot.planning.commands.recovering import nothing_to_recover
 from etcdpilot.planning.converge.members import is_used_again, needs_binary
@@ -149,6 +156,7 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
         if not inputs.has_restored_data(name) and host.is_up
     )
     yield from authority_steps(inputs)
+    yield from renewal_steps(expired_for_restore(inputs), EXPIRED)
     lacking = tuple(
         name for name in unplaced if needs_binary(inputs.wanted, observed.reachable[name])
     )
@@ -180,6 +188,12 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
     yield from starting(inputs, unplaced)
 
 
+def expired_for_restore(inputs: RestoreInput) -> Due:
+    """With them, the restored members or their API servers would not work."""
+    due = expired_on_nodes(inputs).items()
+    return {name: files for name, files in due if name in inputs.restore.members}
+
+
 def starting(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Step]:
     restore, observed = inputs.restore, inputs.observed
     silent = tuple(
@@ -195,7 +209,8 @@ def starting(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Step]:
         for name in restore.members
         if name in unplaced or not observed.reachable[name].is_enabled
     )
-    if disabled and inputs.wanted.abilities.starts_at_boot:
+    abilities = inputs.wanted.abilities
+    if disabled and abilities.starts_at_boot and not abilities.stays_stopped:
         yield EnableServices(disabled)
     yield ProveRestored(restore.members, restore.source.name)
 
@@ -327,24 +342,15 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
                 f"{V2_IS_MISSING} So {inputs.wanted.name} starts without v2 keys. Its present ones are exported first, if "
                 "a member still answers. The last lines say how to write them back."
             )
-        if lines := programs_of(inputs.wanted, source.programs).before_restore:
+        programs = programs_of(inputs.wanted, source.programs)
+        if control_planes(inputs):  # the plan stops and starts them
+            programs = replace(programs, kubernetes=False)
+        if lines := programs.before_restore:
             yield Remedy(
                 "These programs keep their state in this cluster. Prepare them before you go on.",
                 Remedy(*lines).indented("    "),
             )
-    if restore.lost and not restore.started and (first := upgrade_first(inputs)):
-        yield (
-            f"The cluster continues without {listed(restore.lost)}. To get all members back, take the lost ones out of "
-            f"the cluster file, and follow these steps:\n"
-            + Remedy(replace(first, down=()).steps(restore.lost), UPGRADE_FIRST)
-        )
-    elif not restore.started and (
-        lost := tuple(x for x in restore.lost if x in inputs.wanted.names)
-    ):
-        yield (
-            f"The cluster continues without {listed(lost)}. When you have a new machine:\n      "
-            + Command("member replace {} HOST", lost[0])
-        )
+    yield from lost_member_warnings(inputs)
     yield from source.accepted_loss
     if inputs.begun and source.old_logs is None:
         yield from returned_warnings(inputs)
@@ -366,6 +372,28 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
                 "quota-backend-bytes if the members raise NOSPACE"
             )
             return
+
+
+def lost_member_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    restore = inputs.restore
+    if restore.lost and not restore.started and (first := upgrade_first(inputs)):
+        yield (
+            f"The cluster continues without {listed(restore.lost)}. To get all members back, take the lost ones out of "
+            f"the cluster file, and follow these steps:\n"
+            + Remedy(replace(first, down=()).steps(restore.lost), UPGRADE_FIRST)
+        )
+    elif restore.lost and not restore.started and inputs.wanted.abilities.follows_manager:
+        yield (
+            f"The cluster continues without {listed(restore.lost)}. A lost node must not boot again with its data: "
+            "a majority of them forms the old cluster, and their API servers serve it."
+        )
+    elif not restore.started and (
+        lost := tuple(x for x in restore.lost if x in inputs.wanted.names)
+    ):
+        yield (
+            f"The cluster continues without {listed(lost)}. When you have a new machine:\n      "
+            + Command("member replace {} HOST", lost[0])
+        )
 
 
 def auth_warnings(inputs: RestoreInput) -> Iterator[Advice]:

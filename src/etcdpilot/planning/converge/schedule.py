@@ -7,11 +7,12 @@ from collections.abc import Iterator, Sequence
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.planning.checks.adopted import is_as_found, is_untouched, not_taken_over
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.converge.members import needs_binary
 from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.platforms.interface import BackupTimer
 
@@ -31,10 +32,12 @@ def with_member_schedules(inputs: PlanningInput, steps: Sequence[Step]) -> tuple
         name: timer
         for name, timer in timers_of(wanted).items()
         if name in hosts
-        and not wanted.member(name).is_static_pod
-        and not is_as_found(wanted, hosts[name])
+        and (
+            wanted.abilities.follows_manager
+            or not (wanted.member(name).is_static_pod or is_as_found(wanted, hosts[name]))
+        )
     }
-    kept = list(steps)
+    kept = [*steps, *tool_steps(inputs)]
     if changes := all_changes(inputs, {name: timer.files for name, timer in timers.items()}):
         kept.append(WriteFiles(tuple(changes.items()), because=WHY))
     stopped = {name: timer for name, timer in timers.items() if not hosts[name].file(timer.link)}
@@ -53,14 +56,23 @@ def schedule_plan(inputs: PlanningInput, *, access_control: bool) -> Plan:
     steps: list[Step] = [StartTimers(names, timer) for timer, names in by_name(timers)]
     if changes := all_changes(inputs, files):
         steps.insert(0, WriteFiles(tuple(changes.items()), because=WHY))
+    steps[:0] = tool_steps(inputs)
     refusals = [
         not_taken_over(name, "Its backups need programs and certificates that etcdpilot installs.")
         for name, host in inputs.observed.reachable.items()
-        if is_untouched(wanted, host)
+        if is_untouched(wanted, host) and not wanted.abilities.follows_manager
     ]
     if access_control:
         refusals += access_refusals(wanted)
     return plan_of(inputs, steps, refusals)
+
+
+def tool_steps(inputs: PlanningInput) -> Iterator[InstallBinaries]:
+    """Nodes whose etcd comes from an image have no etcdctl."""
+    wanted, hosts = inputs.wanted, inputs.observed.reachable
+    lacking = tuple(x for x in hosts if x in wanted.names and needs_binary(wanted, hosts[x]))
+    if wanted.abilities.follows_manager and lacking:
+        yield InstallBinaries(lacking, str(wanted.version))
 
 
 def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:

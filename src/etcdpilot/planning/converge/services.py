@@ -79,7 +79,7 @@ def is_silent(member: MemberSpec, observed: Observation) -> bool:
 
 
 def enable_steps(wanted: ClusterSpec, observed: Observation) -> Iterator[EnableServices]:
-    if not wanted.abilities.starts_at_boot:
+    if not wanted.abilities.starts_at_boot or wanted.abilities.stays_stopped:
         return
     disabled = tuple(
         name

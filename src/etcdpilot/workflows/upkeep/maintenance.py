@@ -112,7 +112,8 @@ async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
     wanted, renewed = cluster.wanted, []
     # With `mode: off`, members use certificates until all of them have changed to http.
     may_have_some = wanted.encrypted or bool(StateFolder(cluster.root).authorities())
-    if not (wanted.has_hosts and wanted.tls.issuer.issues_here and may_have_some):
+    can_renew = wanted.tls.issuer.issues_here or wanted.tls.issuer.renews_on_hosts
+    if not (wanted.has_hosts and can_renew and may_have_some):
         return []
     for _ in range(2):
         outcome, steps = await change(cluster, Action.CERTIFICATES)

@@ -1,0 +1,69 @@
+"""The cluster file of kubeadm's static pods: its defaults, and what it cannot decide."""
+
+from __future__ import annotations
+
+from typing import Any, TypeVar
+
+from etcdpilot.clusterfile import schema
+from etcdpilot.clusterfile.report import Path, Report
+from etcdpilot.clusterfile.sections import Section
+from etcdpilot.model.advice import mention
+from etcdpilot.model.spec.kubeadm import USUAL_DIRECTORY
+from etcdpilot.model.spec.managers import MANIFESTS
+
+Kind = TypeVar("Kind", bound=Section)
+
+TLS_DIRECTORY = f"{USUAL_DIRECTORY}/etcd"
+# For etcdutl, etcdctl and the script for backups. They are not on the PATH, because they are
+# updated only when they are needed.
+OWN_DIRECTORY = "/opt/etcdpilot"
+
+
+def is_kubeadm(file: schema.ClusterFile) -> bool:
+    return file.hosts is not None and file.hosts.kind == "kubeadm"
+
+
+def with_kubeadm_defaults(file: schema.ClusterFile) -> schema.ClusterFile:
+    """Any other file stays as it is."""
+    if file.hosts is None or not is_kubeadm(file):
+        return file
+    paths, service = file.hosts.paths or schema.PathsSection(), schema.ServiceSection()
+    hosts = {
+        "paths": filled(paths, config=OWN_DIRECTORY, bin=f"{OWN_DIRECTORY}/bin"),
+        "service": filled(service, unit=f"{MANIFESTS}/etcd.yaml", user="root"),
+    }
+    tls = filled(
+        file.tls or schema.TlsSection(),
+        certificates="installed",
+        authorities="single",
+        directory=TLS_DIRECTORY,
+    )
+    return file.model_copy(update={"hosts": file.hosts.model_copy(update=hosts), "tls": tls})
+
+
+def filled(section: Kind, **defaults: str) -> Kind:
+    missing = {key: value for key, value in defaults.items() if getattr(section, key) is None}
+    return section.model_copy(update=missing)
+
+
+def check_kubeadm(file: schema.ClusterFile, document: dict[str, Any], report: Report) -> None:
+    """Settings that would have no effect must not seem to have one."""
+    if file.hosts is None or not is_kubeadm(file):
+        return
+    if file.adopted is None:
+        report.error(("adopted",), f"is missing; let {mention('adopt')} write this file")
+    tls_keys = sorted(file.tls.model_fields_set - {"directory"}) if file.tls else []
+    settings: list[tuple[Path, object]] = [
+        (("etcd", "options"), file.etcd and file.etcd.options),
+        (("hosts", "service"), file.hosts.service),
+        *(((key,), getattr(file, key)) for key in ("bootstrap", "consumers", "auth")),
+        *((("tls", schema.hyphened(key)), True) for key in tls_keys),
+        *(
+            (("members", place, schema.hyphened(key)), getattr(member, key))
+            for place, member in enumerate(file.members)
+            for key in ("options", "service", "tls_files", "extra_names", "retire", "interface")
+        ),
+    ]
+    for path, value in settings:
+        if value:
+            report.error(path, "is decided by kubeadm, because `hosts.kind` is kubeadm; remove it")

@@ -1,0 +1,95 @@
+"""A member that is a static pod of kubeadm, on a node that is reached with SSH."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from etcdpilot.drivers.host_facts import certificates
+from etcdpilot.drivers.systemd import SystemdDriver
+from etcdpilot.hosts import static_pods
+from etcdpilot.hosts.interface import HostQuery
+from etcdpilot.hosts.static_pods import PodFacts
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.spec import kubeadm
+from etcdpilot.model.state.installed import POD_LOG
+from etcdpilot.model.state.nodes import NodeObservation
+from etcdpilot.model.state.observation import HostObservation, ServiceObservation
+from etcdpilot.rendering.manifests import image_release, manifest_options
+from etcdpilot.rendering.schedule import timer_unit
+
+
+class KubeadmDriver(SystemdDriver):
+    async def _look(self, question: HostQuery) -> HostObservation:
+        """Also at the manifests, and at the files that a renewal needs."""
+        directory = kubeadm.directory_on(self.wanted, self.member)
+        serving, key = f"{directory}/{kubeadm.SERVING}", f"{directory}/{kubeadm.AUTHORITY_KEY}"
+        files, texts = (*question.files, serving, key), (*question.texts, serving)
+        host = await super()._look(replace(question, files=files, texts=texts))
+        pods = await self._pods(question.log)
+        shown = dict(certificates(host.files)).get(serving)
+        node = NodeObservation(
+            options=options_in(pods.text),
+            active=pods.active,
+            parked=pods.parked,
+            api_runs=pods.api_runs,
+            api_expires=shown.not_after if shown else None,
+            has_ca_key=host.file(key) is not None,
+            release=image_release(pods.text),
+        )
+        return replace(
+            host,
+            files=tuple(each for each in host.files if each.path in question.files),
+            certificates=tuple(each for each in host.certificates if each[0] != serving),
+            service=self._service(host, pods),
+            failed_backup=pods.failed_backup,
+            node=node,
+        )
+
+    async def _pods(self, log: bool) -> PodFacts:
+        arguments = (f"{timer_unit(self.member)}.service", "log" if log else "")
+        printed = await self.run_script("reading its manifests", static_pods.LOOK, *arguments)
+        return static_pods.pod_facts(printed)
+
+    def _service(self, host: HostObservation, pods: PodFacts) -> ServiceObservation:
+        """As if the pod were a unit. While the kubelet sees its manifest, it starts it again."""
+        is_seen = pods.manifest == self.member.service.unit
+        is_coming = is_seen and pods.kubelet in ("active", "activating")
+        if not is_seen:
+            why = f"etcd.yaml is in {pods.manifest}" if pods.manifest else "etcd.yaml is missing"
+        else:
+            why = f"the kubelet is {pods.kubelet}"
+        return ServiceObservation(
+            fragment=pods.manifest,
+            enabled=is_seen,
+            active="active" if host.runs else "activating" if is_coming else "inactive",
+            result="" if host.runs else why,
+            restarts=0,  # the kubelet also counts every boot
+            log_tail=pods.log,
+        )
+
+    def start_question(self) -> StartQuestion:
+        return replace(super().start_question(), log=POD_LOG, where=self.member.service.unit)
+
+    async def enable(self) -> None:
+        """`start` does that."""
+
+    async def start(self) -> None:
+        await self._change("putting etcd.yaml back", static_pods.START_ETCD)
+
+    async def restart(self) -> None:
+        await self._change("ending etcd, which the kubelet starts again", static_pods.RESTART_ETCD)
+
+    async def stop(self, *, stay_down: bool = False) -> None:
+        """It always stays down."""
+        await self._change("stopping the pod of etcd", static_pods.STOP_ETCD)
+
+    async def _change(self, doing: str, script: str) -> None:
+        host = await self.hosts.ssh(self.name)
+        await host.shell.run(doing, script, patience=static_pods.STOP_SECONDS)
+
+
+def options_in(manifest: str) -> tuple[tuple[str, str], ...]:
+    try:
+        return tuple(manifest_options(manifest, with_host_paths=True).items())
+    except ValueError:
+        return ()

@@ -1,0 +1,62 @@
+"""Steps on the nodes of kubeadm."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMembers, Trait
+
+
+@dataclass(frozen=True, slots=True)
+class StopControlPlane(OfMembers, KeepsMembership):
+    """Moves the manifests away, so they also stay stopped after a reboot."""
+
+    members: tuple[str, ...]
+
+    traits = Trait.NEEDS_NO_MEMBERS
+    signs = False
+
+    def __str__(self) -> str:
+        return f"stop kube-apiserver, controller manager and scheduler on {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class StartControlPlane(OfMembers, KeepsMembership):
+    """Waits until the API servers are ready. `ends_restore`: a restore is complete only then."""
+
+    members: tuple[str, ...]
+    ends_restore: bool = False
+
+    traits = Trait.HARMLESS | Trait.NEEDS_NO_MEMBERS | Trait.AFTER_FAILURE
+    signs = False
+
+    def __str__(self) -> str:
+        return f"start the control plane on {listed(self.members)}, and wait for kube-apiserver"
+
+
+@dataclass(frozen=True, slots=True)
+class RenewOnNodes(KeepsMembership, HasReason):
+    """Certificates keep their paths, subjects and SANs, and the CA keeps its key. `files`: by
+    member, below kubeadm's directory of certificates."""
+
+    files: tuple[tuple[str, tuple[str, ...]], ...]
+    because: str
+
+    traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL
+    signs = False
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        return tuple(member for member, _ in self.files)
+
+    @property
+    def action(self) -> str:
+        names = tuple(dict.fromkeys(name for _, files in self.files for name in files))
+        return f"renew {listed(names)} on {listed(self.hosts)}"
+
+    @property
+    def title(self) -> str:
+        return f"renew the certificates on {listed(self.hosts)}"
+
+
+NodeStep = StopControlPlane | StartControlPlane | RenewOnNodes

@@ -1,0 +1,100 @@
+"""Members as static pods of kubeadm. etcdpilot writes no file that starts them, and no marker: the
+data alone says to which cluster a node belongs, so kubeadm can reset it and join it again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.files import FileSpec
+from etcdpilot.model.state.installed import POD_LOG
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.platforms.systemd import SystemdServices
+from etcdpilot.rendering.options import Options
+
+
+class StaticPods(SystemdServices):
+    """Timers and binaries are those of any host with systemd."""
+
+    def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
+        return ()
+
+    def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
+        return ""
+
+    def comparable_options(
+        self, member: MemberSpec, host: HostObservation, wanted: Options
+    ) -> dict[str, str]:
+        return dict(wanted)
+
+    def outdated_binary(self, host: HostObservation) -> str:
+        return ""
+
+    def outdated_service(
+        self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
+    ) -> str:
+        return ""
+
+    def has_service(self, host: HostObservation) -> bool:
+        return True
+
+    def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
+        return False
+
+    def has_foreign_service(
+        self, member: MemberSpec, host: HostObservation, recorded: RecordedState
+    ) -> bool:
+        return False
+
+    def started_by_hand(self, host: HostObservation) -> int:
+        return 0
+
+    def needs_freeing(self, former: MemberSpec) -> bool:
+        return False
+
+    def occupation(self, inputs: PlanningInput) -> None:
+        return
+
+    def start_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        """Restored data would be in a place, or for an address, that the pod does not use."""
+        options = dict(host.node.options) if host.node else {}
+        described = (
+            ("data-dir", "paths.data", member.paths.data),
+            (
+                "initial-advertise-peer-urls",
+                "advertise-peer-urls",
+                ",".join(member.advertise_peer_urls),
+            ),
+        )
+        for option, key, value in described:
+            if (found := options.get(option, value).rstrip("/")) != value:
+                yield Refusal(
+                    f"The manifest of {member.name} does not match the cluster file.",
+                    f"{host.service.fragment} on {member.host} has {found} as {option}, not {value}.",
+                    Remedy(
+                        f"Write that as {key} of {member.name}. Or describe the cluster again:",
+                        Command("adopt {} > cluster.yaml", [x.host for x in self.wanted.members]),
+                    ),
+                    members=(member.name,),
+                )
+
+    def option_refusals(
+        self, member: MemberSpec, host: HostObservation, options: Options
+    ) -> Iterator[Refusal]:
+        return iter(())
+
+    def stop_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        return iter(())
+
+    def log_command(self, member: MemberSpec) -> Command:
+        return POD_LOG.command
+
+    def stop_command(self, member: MemberSpec, host: HostObservation) -> Command:
+        return self.wanted.manager.stop
