@@ -60,6 +60,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
 FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
+FAULTS += faults-parsers
 SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
@@ -83,6 +84,9 @@ faults-locks: $(STAMP) lab
 
 faults-simulation: $(STAMP)
 	@$(BIN)/python lab/simulate --seed $(SEED) --runs 20000
+
+faults-parsers: $(STAMP)
+	@$(BIN)/python -m tests.fuzzing --seed $(SEED) --runs 50000
 
 faults-sequences: $(STAMP) lab
 	@$(BIN)/python lab/sequences --seed $(SEED) --runs 100

@@ -81,6 +81,16 @@ def test_commands_say_so_before_they_connect(command, tmp_path):
     assert f"The key in {key} is encrypted." in done.output + str(done.exception)
 
 
+@pytest.mark.parametrize(
+    ("content", "said"),
+    [(b"".join(reversed(CHAIN)), "not its first"), (BROKEN["der"](CHAIN[0]), "It is DER")],
+)
+def test_pki_check_says_that_etcd_itself_needs_a_clean_file(content, said, tmp_path):
+    dirty, clean, _ = saved(tmp_path, ca=content)
+    assert said in CliRunner().invoke(main, ["pki", "check", dirty]).output
+    assert "TLS-018" not in CliRunner().invoke(main, ["pki", "check", clean]).output
+
+
 def test_a_missing_file_is_still_an_oserror_for_programs(tmp_path):
     with pytest.raises(FileNotFoundError):
         Tls.from_files(tmp_path / "missing")

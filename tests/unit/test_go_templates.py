@@ -38,6 +38,11 @@ def test_an_invalid_template_is_refused_and_never_crashes(text: str) -> None:
             assert str(error).startswith("template: t:")
 
 
+def test_a_number_of_thousands_of_digits_is_refused() -> None:
+    with pytest.raises(ParseError, match="illegal number syntax"):
+        Template.parse("t", "{{" + "9" * 5000 + "}}")
+
+
 def test_a_template_that_calls_itself_stops_at_the_limit_of_go() -> None:
     template = Template.parse("t", '{{define "a"}}{{template "a" .}}{{end}}{{template "a"}}')
     with pytest.raises(

@@ -262,7 +262,10 @@ advertise-client-urls: http://10.0.0.1:2379
     ("line", "right"),
     [
         ("quota-backend-bytes: 8GiB", "quota-backend-bytes: 8589934592"),
-        ("auto-compaction-retention: 1", 'auto-compaction-retention: "1"'),
+        (
+            "auto-compaction-retention: 1",
+            'auto-compaction-retention: "1"\nauto-compaction-mode: periodic',
+        ),
         ("grpc-keepalive-min-time: 10s", "grpc-keepalive-min-time: 10000000000"),
         ("log-outputs: stderr", "log-outputs: [stderr]"),
         ("enable-pprof: 'true'", "enable-pprof: true"),
@@ -633,5 +636,7 @@ def test_checking_ends_even_if_a_file_is_too_slow(tmp_path: Path, monkeypatch: p
     name = str(tmp_path / "etcd.service")
     ended = run(name)
     assert isinstance(ended.exception, SpecError) and "too long" in ended.exception.what
-    (tmp_path / "etcd.service").write_text("[Service]\nEnvironmentFile=/etc/etcd.env\n")
+    (tmp_path / "etcd.service").write_text(
+        "[Service]\nEnvironmentFile=/etc/etcd.env\nExecStart=/bin/etcd\n"
+    )
     assert "Nothing found" in run(name).output

@@ -16,6 +16,7 @@ LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 Setting = str | int | tuple[str, ...] | Mapping[str, Any]
 COMMA = re.compile(r"(?:\s|#[^\n]*\n)*,")  # the next one that is not in a comment
 MOST_LEVELS, MOST_VALUES = 100, 200_000  # an alias counts as much as its content
+TOO_DEEP = f"it is nested more than {MOST_LEVELS} levels deep"
 
 
 def read_document(text: str) -> Any:
@@ -36,12 +37,16 @@ def root_of(text: str) -> Any:
 
 
 def require_small(text: str) -> None:
+    if "[" * (MOST_LEVELS + 1) in text:  # libyaml would read ahead, and fail with its own words
+        raise yaml.YAMLError(TOO_DEEP)
     anchors: dict[str | None, int] = {}
     open_nodes: list[tuple[str | None, int]] = []  # anchor, and the number of values before it
     values = 0
     for event in yaml.parse(text, LOADER):
         if isinstance(event, yaml.AliasEvent):
-            values += anchors.get(event.anchor, 0)
+            # An alias within its own anchor has no end.
+            is_open = any(event.anchor == anchor for anchor, _ in open_nodes)
+            values += MOST_VALUES + 1 if is_open else anchors.get(event.anchor, 0)
         elif isinstance(event, yaml.NodeEvent):
             values += 1
             if isinstance(event, yaml.CollectionStartEvent):
@@ -52,8 +57,12 @@ def require_small(text: str) -> None:
             anchor, before = open_nodes.pop()
             if anchor:
                 anchors[anchor] = values - before + 1
-        if len(open_nodes) > MOST_LEVELS or values > MOST_VALUES:
-            raise yaml.YAMLError("it is nested too deeply, or has too many values")
+        if len(open_nodes) > MOST_LEVELS:
+            raise yaml.YAMLError(TOO_DEEP)
+        if values > MOST_VALUES:
+            raise yaml.YAMLError(
+                f"it has more than {MOST_VALUES:,} values, with those of its aliases"
+            )
 
 
 def with_value(text: str, path: tuple[str, ...], setting: Setting) -> str:

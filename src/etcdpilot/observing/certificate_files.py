@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import stat
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.files.pem_files import read_pem
+from etcdpilot.files.pem_files import clean_pem, read_pem
+from etcdpilot.files.reading import read_bytes
+from etcdpilot.libs import pem
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.inputs import PEM_FILE
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.pki.checks import CertificateContext, check_authority, check_certificate
 from etcdpilot.pki.keys import load_key, public_key_digest
@@ -46,7 +50,8 @@ def check_file(
 ) -> CheckedFile:
     """Check one file: its leaf with the chain in the file, or all authorities of a bundle.
     SpecError if it contains no certificate."""
-    moment, text = now or datetime.now(UTC), read_pem(path)
+    saved = read_bytes(path, PEM_FILE)
+    moment, text = now or datetime.now(UTC), clean_pem(saved, str(path))
     certificates = read_certificates(text)
     leaf, where = certificates[0], str(path)
     if leaf.is_ca:
@@ -55,9 +60,24 @@ def check_file(
             for authority in certificates
             for finding in check_authority(authority, where, IssuedBy.UNKNOWN, moment)
         ]
-        return CheckedFile(path, certificates, tuple(found))
+        return CheckedFile(path, certificates, (*found, *saved_form(saved, where)))
     use = _use(path, text, question)
-    return CheckedFile(path, certificates, check_certificate(leaf, use, moment))
+    judged = check_certificate(leaf, use, moment)
+    return CheckedFile(path, certificates, (*judged, *saved_form(saved, where)))
+
+
+def saved_form(saved: bytes, where: str) -> Iterator[Finding]:
+    """No defect for etcdpilot, which installs clean copies. But the file may be meant for etcd."""
+    blocks = pem.certificate_blocks(saved)
+    if pem.leaf_first(blocks) != blocks:
+        why = "The leaf is not its first certificate."
+    elif not all(block.is_plain for block in blocks):
+        why = "It is DER or UTF-16, or has a byte-order mark, indentation or joined lines."
+    else:
+        return
+    what = "can be read by etcdpilot, but not by etcd itself"
+    remedy = "To give it to etcd directly, save it as plain PEM, with the leaf first."
+    yield Finding("TLS-018", Severity.INFO, where, what, why, remedy)
 
 
 def _use(path: Path, text: bytes, question: ExpectedCertificate) -> CertificateContext:

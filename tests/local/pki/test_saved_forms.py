@@ -46,7 +46,11 @@ def test_members_get_clean_files_at_the_first_start_and_at_a_renewal(cluster, ne
         for name, form in zip(NAMES, forms, strict=True):
             combined = outside.pair(name, LOOPBACK)
             clean[name] = combined.read_bytes(), (pki / f"{name}.key").read_bytes()
-            combined.write_bytes(BROKEN[form](b"".join(clean[name])))
+            content = b"".join(clean[name])
+            if form == "indented":  # and the CA first
+                root = outside.root.certificate_pem
+                content, clean[name] = root + content, (clean[name][0] + root, clean[name][1])
+            combined.write_bytes(BROKEN[form](content))
             combined.chmod(0o600)
         cluster.run("apply", "--yes")
         for name in NAMES:

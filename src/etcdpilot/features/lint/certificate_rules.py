@@ -20,9 +20,11 @@ from etcdpilot.features.lint.manifests import (
     place_of,
     scalar,
 )
-from etcdpilot.features.lint.settings import EtcdStart
+from etcdpilot.features.lint.settings import EtcdStart, known
 from etcdpilot.features.lint.starts import Texts
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
+from etcdpilot.files.reading import json_mistake
+from etcdpilot.model.advice import mention
 from etcdpilot.model.findings import Severity
 
 CA_HOURS = 43800.0  # what cfssl gives an authority if the request does not say
@@ -54,6 +56,8 @@ def certificate_findings(texts: Texts) -> Iterator[LintFinding]:
     """Requests and configurations are checked with each other, and with the members."""
     requests: list[Request] = []
     policies: list[tuple[Fragment, Node]] = []
+    calls = ([word.text.rpartition("/")[2] for word in each.words] for each in texts.commands)
+    initial = {word for words in calls if "-initca" in words for word in words if word}
     for fragment in texts.fragments:
         if fragment.kind is not FragmentKind.CFSSL:
             continue
@@ -62,11 +66,13 @@ def certificate_findings(texts: Texts) -> Iterator[LintFinding]:
         except BrokenYamlError as error:
             texts.broken.append(error)
             continue
+        yield from json_syntax(fragment)
         for node in nodes:
+            yield from subjects(fragment, node)
             if child(node, "signing"):
                 policies.append((fragment, node))
             else:
-                requests.append(Request(fragment, node, is_authority(fragment, node, texts)))
+                requests.append(Request(fragment, node, is_authority(fragment, node, initial)))
     for fragment, node in policies:
         yield from usages(fragment, node)
     authorities = [each for each in requests if each.is_authority]
@@ -77,16 +83,36 @@ def certificate_findings(texts: Texts) -> Iterator[LintFinding]:
     yield from missing_hosts([each for each in leaves if each.hosts], texts.starts)
 
 
-def is_authority(fragment: Fragment, node: Node, texts: Texts) -> bool:
+def json_syntax(fragment: Fragment) -> Iterator[LintFinding]:
+    """YAML, as which the file was read, allows more."""
+    if fragment.is_whole_file and not fragment.document.is_template:
+        try:
+            json.loads(fragment.text)
+        except json.JSONDecodeError as error:
+            what = f"is wrong: {json_mistake(fragment.text, error.pos) or error.msg}"
+            place = fragment.place(error.pos, error.pos)
+            yield LintFinding("LINT-002", Severity.ERROR, place, "syntax", what)
+        except ValueError:
+            return  # a number with thousands of digits
+
+
+def subjects(fragment: Fragment, node: Node) -> Iterator[LintFinding]:
+    from etcdpilot.pki.names import subject_problem  # imports cryptography, which is slow
+
+    for part, _, value in (
+        x for each in (node, *elements(child(node, "names"))) for x in items(each)
+    ):
+        if known(scalar(value)) and (what := subject_problem(part, scalar(value))):
+            why = f"{mention('pki gencert')} and OpenSSL refuse it, although cfssl does not."
+            yield LintFinding(
+                "LINT-002", Severity.WARNING, place_of(fragment, value), part, what, why
+            )
+
+
+def is_authority(fragment: Fragment, node: Node, initial: set[str]) -> bool:
     """It says so, is called so, or is used so: `cfssl gencert -initca FILE`."""
     name = fragment.path.rpartition("/")[2]
-    used = any(
-        "-initca" in (words := [word.text.rpartition("/")[2] for word in command.words])
-        and name in words
-        for command in texts.commands
-        if name
-    )
-    return child(node, "ca") is not None or name.startswith(("ca-csr", "ca.")) or used
+    return child(node, "ca") is not None or name.startswith(("ca-csr", "ca.")) or name in initial
 
 
 def usages(fragment: Fragment, node: Node) -> Iterator[LintFinding]:
@@ -143,7 +169,7 @@ def authority_lifetime(
     place = place_of(authority.fragment, given or authority.node)
     edit = Edit(place, f'"{text}"')
     if given is None:
-        at = authority.fragment.text.index("{", place.start) + 1
+        at = place.start + 1
         edit = Edit(Place(place.document, at, at), f'\n    "ca": {{"expiry": "{text}"}},')
     years = own / 8760
     yield LintFinding(

@@ -3,39 +3,54 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 
-from etcdpilot.features.lint import cluster_rules, option_rules, source_rules, tls_rules
+from etcdpilot.features.lint import (
+    cluster_rules,
+    option_rules,
+    source_rules,
+    tls_rules,
+    value_rules,
+)
 from etcdpilot.features.lint.certificate_rules import certificate_findings
 from etcdpilot.features.lint.client_rules import client_findings
-from etcdpilot.features.lint.fragments import file_kinds
+from etcdpilot.features.lint.masking import FILLED_IN, is_template
 from etcdpilot.features.lint.pod_rules import pod_findings
 from etcdpilot.features.lint.releases import Releases
+from etcdpilot.features.lint.saving_rules import saving_findings
 from etcdpilot.features.lint.settings import EtcdStart
 from etcdpilot.features.lint.shell_rules import shell_findings
 from etcdpilot.features.lint.starts import Texts, read
 from etcdpilot.features.lint.texts import Document, LintFinding, compatible, corrected
 from etcdpilot.features.lint.unit_rules import unit_findings
+from etcdpilot.features.lint.variable_rules import variable_findings
 from etcdpilot.features.lint.verifying import require_only_corrected
 from etcdpilot.model.findings import Severity
 
 Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
 
-START_RULES: tuple[Rule, ...] = (
-    source_rules.set_twice,
-    source_rules.beside_a_configuration_file,
+# Each is about one option, so that it also holds in a template, whose lines may exclude each other.
+OPTION_RULES: tuple[Rule, ...] = (
     source_rules.outside_their_section,
     source_rules.version_variable,
     source_rules.exported_lines,
     option_rules.missing_in_some_releases,
-    option_rules.values,
-    option_rules.values_together,
+    value_rules.values,
+    option_rules.left_on,
+    cluster_rules.unusable_addresses,
+    cluster_rules.doubled_members,
+)
+START_RULES: tuple[Rule, ...] = (
+    source_rules.set_twice,
+    source_rules.beside_a_configuration_file,
+    *OPTION_RULES,
+    value_rules.values_together,
+    value_rules.compaction_mode,
     option_rules.stray_words,
     cluster_rules.own_entry,
     cluster_rules.missing_members,
     cluster_rules.several_ways,
-    cluster_rules.doubled_members,
     cluster_rules.advertised_clients,
-    cluster_rules.unusable_addresses,
     cluster_rules.timers,
     cluster_rules.surplus_members,
     cluster_rules.plain_srv_records,
@@ -48,33 +63,47 @@ START_RULES: tuple[Rule, ...] = (
 
 
 def check(documents: Sequence[Document], releases: Releases) -> list[LintFinding]:
+    return findings_in(read(documents), releases)
+
+
+def findings_in(texts: Texts, releases: Releases) -> list[LintFinding]:
     """All findings, in the order of the files and lines."""
-    texts = read(documents)
-    found = [*findings(texts, releases)]
-    order = {document.name: number for number, document in enumerate(documents)}
-    unique = {(each.rule, each.place, each.option, each.what): each for each in found}
-    ordered = sorted(
-        unique.values(), key=lambda each: (order[each.place.document.name], each.place.line)
-    )
-    return [each for each in ordered if each is first_of_its_kind(each, ordered)]
+    order = {document.name: number for number, document in enumerate(texts.documents)}
+    unique: dict[object, LintFinding] = {}
+    for each in findings(texts, releases):
+        # A guide with ten commands gets an advice once. What fails is always shown.
+        is_advice = each.rule == "LINT-006" and each.severity is Severity.WARNING
+        key = (each.option, each.place.document.name) if is_advice else (each.place, each.what)
+        if not is_advice or (each.rule, each.option, key) not in unique:
+            unique[each.rule, each.option, key] = each
+    found = map(with_safe_edits, unique.values())
+    return sorted(found, key=lambda each: (order[each.place.document.name], each.place.line))
 
 
-def first_of_its_kind(finding: LintFinding, ordered: list[LintFinding]) -> LintFinding:
-    """A guide with ten commands gets an advice once. What fails is always shown."""
-    if finding.rule != "LINT-006" or finding.severity is not Severity.WARNING:
-        return finding
-    key = (finding.option, finding.place.document.name)
-    return next(each for each in ordered if (each.option, each.place.document.name) == key)
+def with_safe_edits(finding: LintFinding) -> LintFinding:
+    """In a template, only what stands for itself is replaced. What is added or removed might belong
+    to one branch."""
+    for edit in finding.edits:
+        document = edit.place.document
+        is_plain = not is_template(edit.place.text) and FILLED_IN not in edit.text
+        is_replaced = edit.text and edit.place.text
+        if (document.is_template and not is_plain) or (document.has_branches and not is_replaced):
+            return replace(finding, edits=())
+    return finding
 
 
 def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
+    yield from saving_findings(texts)
     yield from unit_findings(texts)
-    yield from source_rules.marked_first_lines(texts)
+    yield from variable_findings(texts)
     for start in texts.starts:
         wanted = (start.release,) if start.release and len(releases) > 1 else releases
         yield from option_rules.unknown_options(start, wanted)
         meant = option_rules.as_meant(start, wanted)
-        for rule in START_RULES:
+        documents = {start.fragment.document, *(each.place.document for each in start.settings)}
+        is_proxy = start.value("proxy") in ("on", "readonly")  # and not a member
+        is_certain = not is_proxy and not any(each.has_branches for each in documents)
+        for rule in START_RULES if is_certain else OPTION_RULES:
             yield from rule(meant, wanted)
     for command in texts.commands:
         if command.program in ("etcdctl", "etcdutl"):
@@ -83,8 +112,8 @@ def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
     yield from certificate_findings(texts)
     yield from pod_findings(texts)
     for broken in texts.broken:
-        if broken.is_example:
-            continue  # examples are often cut
+        if not broken.is_certain:
+            continue
         yield LintFinding(
             "LINT-002", Severity.ERROR, broken.place, "syntax", f"is wrong: {broken.what}"
         )
@@ -93,12 +122,20 @@ def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
 def correct(documents: Sequence[Document], releases: Releases) -> list[Document]:
     """The texts with all corrections. A correction can show the next mistake, so it is repeated.
     Raises UnsafeCorrection if something else would change."""
-    current, kinds = list(documents), file_kinds(documents)
+    texts = read(documents)
+    return correct_texts(texts, findings_in(texts, releases), releases)
+
+
+def correct_texts(texts: Texts, found: list[LintFinding], releases: Releases) -> list[Document]:
+    """The same for texts that were read, and their findings."""
+    kinds = texts.kinds
     for _ in range(10):
-        made = compatible(check(current, releases))
-        changed = [corrected(each, made) for each in current]
-        if changed == current:
+        made = compatible(found)
+        changed = tuple(corrected(each, made) for each in texts.documents)
+        if changed == texts.documents:
             break
-        require_only_corrected(read(current, kinds), read(changed, kinds), made)
-        current = changed
-    return current
+        after = read(changed, kinds)
+        found = findings_in(after, releases)
+        require_only_corrected(texts, after, made)
+        texts = after
+    return list(texts.documents)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections import Counter
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
@@ -25,13 +27,19 @@ def advertised_clients(start: EtcdStart, releases: Releases) -> Iterator[LintFin
     chosen = [url for url in urls if host(url) not in LOOPBACK] or urls[:1]
     is_usable = not any(host(url) in EVERYWHERE for url in chosen)
     value = ",".join(dict.fromkeys(chosen)) if is_usable else ""
+    severity = Severity.ERROR
+    why = "etcd stops with: --advertise-client-urls is required when --listen-client-urls is set."
+    if start.is_configuration_file:  # there, etcd takes its default
+        if set(urls) <= {"http://localhost:2379", "http://127.0.0.1:2379"}:
+            return
+        severity, why = Severity.WARNING, "etcd then tells its clients to use localhost:2379."
     yield LintFinding(
         "LINT-004",
-        Severity.ERROR,
+        severity,
         listen.place,
         listen.written,
         "is set, but advertise-client-urls is not",
-        "etcd stops with: --advertise-client-urls is required when --listen-client-urls is set.",
+        why,
         f"Add advertise-client-urls with the URL that clients use{f': {value}' if value else ''}.",
         edits=start.adding("advertise-client-urls", value) if value else (),
     )
@@ -180,7 +188,7 @@ def several_ways(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
 def doubled_members(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """Two members cannot have one URL."""
     listed, urls = start.find("initial-cluster"), [_plain(url) for _, url in start.peers]
-    double = next((url for url in urls if urls.count(url) > 1), "")
+    double = next((url for url, times in Counter(urls).items() if times > 1), "")
     if listed and double:
         yield LintFinding(
             "LINT-004",
@@ -198,7 +206,7 @@ def timers(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     election, heartbeat = start.value("election-timeout"), start.value("heartbeat-interval")
     setting = start.find("election-timeout") or start.find("heartbeat-interval")
     values = (election or "1000", heartbeat or "100")
-    if setting and all(each.isdigit() for each in values):
+    if setting and all(re.fullmatch("[0-9]{1,18}", each) for each in values):
         least = 5 * int(values[1])
         if int(values[0]) < least:
             is_election = setting.option == "election-timeout"

@@ -6,6 +6,7 @@ import signal
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -24,8 +25,9 @@ from etcdpilot.model.units import plural
 if TYPE_CHECKING:
     from etcdpilot.features.lint.releases import Releases
     from etcdpilot.features.lint.texts import Document, LintFinding
+    from etcdpilot.features.lint.understanding import Unchecked
 
-PATIENCE = 10.0  # seconds
+PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
 
 
 @click.command()
@@ -39,35 +41,42 @@ PATIENCE = 10.0  # seconds
 def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: bool) -> None:
     """Find what would fail in hand-written files for etcd, and show how to correct it.
 
-    FILES are systemd units, environment files, etcd's configuration files, manifests of pods, JSON
-    files for cfssl, shell scripts, or Markdown with such parts. `-` reads standard input. Exits
-    with 1 if something was found.
+    FILES are systemd units, environment files, etcd's configuration files, manifests of pods,
+    Compose files, JSON files for cfssl, shell scripts, templates of these, or Markdown with such
+    parts. `-` reads standard input. Exits with 1 if something was found, and otherwise with 2 if
+    something could not be checked.
     """
-    from etcdpilot.features.lint.checking import check, correct
+    from etcdpilot.features.lint.checking import correct_texts, findings_in
     from etcdpilot.features.lint.reading import read_documents
+    from etcdpilot.features.lint.starts import read
+    from etcdpilot.features.lint.understanding import unchecked
     from etcdpilot.features.lint.verifying import UnsafeCorrection
 
     releases = wanted_releases(release)
     documents = read_documents(files)
-    with at_most(PATIENCE):
-        found = check(documents, releases)
+    with at_most(PATIENCE * (1 + sum(len(each.text) for each in documents) / 200_000)):
+        texts = read(documents)
+        found = findings_in(texts, releases)
+        gaps = unchecked(texts, found, files)
         try:
-            pairs, unsafe = list(zip(documents, correct(documents, releases), strict=True)), None
+            pairs = list(zip(documents, correct_texts(texts, found, releases), strict=True))
+            unsafe = None
         except UnsafeCorrection as error:
             pairs, unsafe = [], error
     changed = [(old, new) for old, new in pairs if old != new]
     if call.wants_json:
         from etcdpilot.console.documents import dump
 
-        click.echo(dump(as_document(found, changed)))
+        click.echo(dump(as_document(found, changed) | {"unchecked": list(map(asdict, gaps))}))
     else:
-        click.echo(as_text(found, changed, fix=fix))
+        lines = [as_text(found, changed, fix=fix)] if found or not gaps else []
+        click.echo("\n".join((*map(gap_text, gaps), *lines)))
     if fix and unsafe:
         raise unsafe
     if fix and changed:
         write(changed, yes=call.yes)
-    if found:
-        sys.exit(1)
+    if found or gaps:
+        sys.exit(1 if found else SpecError.exit_code)
 
 
 @contextmanager
@@ -94,15 +103,13 @@ def at_most(seconds: float) -> Iterator[None]:
 def wanted_releases(text: str | None) -> Releases:
     """The release that was named, or one of every line. `3.5` means its newest one."""
     from etcdpilot.features.lint.releases import EVERY_LINE
+    from etcdpilot.model.etcd.typed_releases import completed
     from etcdpilot.model.etcd.versions import Version
 
     if text is None:
         return EVERY_LINE
-    for known in EVERY_LINE:
-        if text == f"{known.major}.{known.minor}":
-            return (known,)
     try:
-        return (Version.parse(text),)
+        return (Version.parse(completed(text)),)
     except ValueError as error:
         raise SpecError(f"--etcd: {error}.") from None
 
@@ -147,6 +154,10 @@ def as_text(
     return "\n".join(lines)
 
 
+def gap_text(gap: Unchecked) -> str:
+    return clean(f"{gap.file}{f':{gap.line}' if gap.line else ''}: not checked: {gap.why}.")
+
+
 def coloured(line: str) -> str:
     colour = {"+": "green", "-": "red"}.get(line[:1])
     return click.style(line, fg=colour) if colour else line
@@ -154,21 +165,28 @@ def coloured(line: str) -> str:
 
 def difference(old: Document, new: Document) -> list[str]:
     """Both texts as `diff -u` shows them, with one line around each change."""
-    from difflib import SequenceMatcher
+    from etcdpilot.libs.saved_text import changed_lines
 
     before, after = old.text.splitlines(), new.text.splitlines()
+    groups: list[list[tuple[slice, slice]]] = []
+    for gone, come in changed_lines(before, after):
+        if not groups or gone.start - groups[-1][-1][0].stop > 2:
+            groups.append([])
+        groups[-1].append((gone, come))
     lines = [f"--- {old.name}", f"+++ {new.name} (corrected)"]
-    for group in SequenceMatcher(None, before, after, autojunk=False).get_grouped_opcodes(1):
-        (_, old_start, _, new_start, _), (_, _, old_end, _, new_end) = group[0], group[-1]
-        lines.append(
-            f"@@ -{old_start + 1},{old_end - old_start} +{new_start + 1},{new_end - new_start} @@"
+    for group in groups:
+        at, new_start = (max(0, each.start - 1) for each in group[0])
+        end, new_end = (
+            min(len(before), group[-1][0].stop + 1),
+            min(len(after), group[-1][1].stop + 1),
         )
-        for kind, i, j, k, m in group:
-            if kind == "equal":
-                lines += [f" {line}" for line in before[i:j]]
-                continue
-            lines += [f"-{line}" for line in before[i:j]]
-            lines += [f"+{line}" for line in after[k:m]]
+        lines.append(f"@@ -{at + 1},{end - at} +{new_start + 1},{new_end - new_start} @@")
+        for gone, come in group:
+            lines += [f" {line}" for line in before[at : gone.start]]
+            lines += [f"-{line}" for line in before[gone]]
+            lines += [f"+{line}" for line in after[come]]
+            at = gone.stop
+        lines += [f" {line}" for line in before[at:end]]
     return lines
 
 

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 import yaml
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
 from etcdpilot.features.lint.fragments import Fragment
 from etcdpilot.features.lint.settings import Setting, SettingSource, known
-from etcdpilot.features.lint.shell import Word
 from etcdpilot.features.lint.texts import Place
 from etcdpilot.libs.yaml_text import LOADER, require_small
 
@@ -33,7 +31,8 @@ class BrokenYamlError(Exception):
         super().__init__(what)
         self.place = place
         self.what = what
-        self.is_example = is_example
+        # Examples are often cut, and a template is YAML only after it was filled in.
+        self.is_certain = not is_example and not place.document.is_template
 
 
 def parse(fragment: Fragment) -> list[Node]:
@@ -66,18 +65,25 @@ def with_separator(item: Place) -> Place:
     text = item.document.text
     if after := COMMA.match(text, item.end):
         return Place(item.document, item.start, after.end()).with_its_lines
-    before = text[: item.start].rstrip(" ")
+    start = max(0, item.start - 200)
+    before = text[start : item.start].rstrip(" ")
     if before.endswith(","):
-        return Place(item.document, len(before) - 1, item.end)
+        return Place(item.document, start + len(before) - 1, item.end)
     return item.with_its_lines
 
 
 def items(node: Node | None) -> Iterator[tuple[str, Node, Node]]:
-    """Key, node of the key, and value, if it is a map."""
-    if isinstance(node, MappingNode):
-        for key, value in node.value:
-            if isinstance(key, ScalarNode):
-                yield key.value, key, value
+    """Key, node of the key, and value, if it is a map. Also those that `<<` merges into it."""
+    if not isinstance(node, MappingNode):
+        return
+    own = [(key.value, key, value) for key, value in node.value if isinstance(key, ScalarNode)]
+    yield from (each for each in own if each[0] != "<<")
+    seen = {name for name, _, _ in own}
+    for merged in (value for name, _, value in own if name == "<<"):
+        for item in (item for each in elements(merged) or [merged] for item in items(each)):
+            if item[0] not in seen:
+                seen.add(item[0])
+                yield item
 
 
 def child(node: Node | None, *path: str) -> Node | None:
@@ -119,35 +125,3 @@ def config_settings(fragment: Fragment, node: Node | None, section: str = "") ->
             section,
             quoted,
         )
-
-
-@dataclass(frozen=True, slots=True)
-class Container:
-    """A container of a pod that runs etcd."""
-
-    words: tuple[Word, ...]
-    variables: tuple[Node, ...]  # the items of `env` that have a name and a value
-    image: str
-    node: Node
-
-
-def containers(fragment: Fragment, node: Node | None) -> Iterator[Container]:
-    """Those that start etcd, in a pod or in the template of a pod."""
-    for spec in (child(node, "spec"), child(node, "spec", "template", "spec")):
-        for container in elements(child(spec, "containers")):
-            nodes = [*elements(child(container, "command")), *elements(child(container, "args"))]
-            words = tuple(_word(fragment, each) for each in nodes)
-            if not words or words[0].text.rpartition("/")[2] != "etcd":
-                continue
-            variables = tuple(
-                each
-                for each in elements(child(container, "env"))
-                if scalar(child(each, "name")) and child(each, "value") is not None
-            )
-            yield Container(words, variables, scalar(child(container, "image")), container)
-
-
-def _word(fragment: Fragment, node: Node) -> Word:
-    place = place_of(fragment, node)
-    text = scalar(node)
-    return Word(text, place.start, place.end, "$(" in text)

@@ -1,38 +1,28 @@
-"""Rules about single options of etcd: do they exist, and does etcd accept their values?"""
+"""Rules about single options of etcd: do they exist, and should they be there?"""
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
+from etcdpilot.features.lint.fragments import FragmentKind
 from etcdpilot.features.lint.releases import Releases, named
 from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
-from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind
+from etcdpilot.features.lint.value_rules import GO_BOOLEANS
 from etcdpilot.model.etcd.etcd_options import (
     BY_NAME,
     available,
-    check_together,
-    check_value,
     nearest,
     option,
     translated,
     why_unavailable,
 )
-from etcdpilot.model.etcd.etcd_values import nanoseconds
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 
-GO_BOOLEANS = ("1", "t", "T", "TRUE", "true", "True", "0", "f", "F", "FALSE", "false", "False")
-NUMBERS = (
-    OptionKind.INT,
-    OptionKind.UINT,
-    OptionKind.BYTES,
-    OptionKind.MEGABYTES,
-    OptionKind.MILLISECONDS,
-    OptionKind.SECONDS,
-)
 # A correction never turns these on.
 DESTRUCTIVE = {
     "force-new-cluster": "drop all other members at every start",
@@ -42,14 +32,17 @@ DESTRUCTIVE = {
 
 def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """Options that no release has."""
+    names = meant_names(start, releases[-1])
     for setting in start.settings:
         if option(setting.option) is not None or setting.written == "ETCD_VERSION":
             continue
+        if "$" in setting.option:
+            continue  # the name is filled in
         close = nearest(setting.option, releases[-1])
         meant = close and spelled(setting, close)
         edits = (renamed(setting, close),) if close else ()
         remedy = f"Write {meant}." if meant else "Remove it."
-        if close and is_set_elsewhere(start, setting, close, releases[-1]):
+        if close and names[close] > 1:
             edits, remedy = (), f"{meant} is set as well. Keep one value, under that name."
         elif close in DESTRUCTIVE:
             edits, remedy = (), f"Remove it. As {meant}, it would {DESTRUCTIVE[close]}."
@@ -87,22 +80,20 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             )
 
 
-def is_set_elsewhere(start: EtcdStart, setting: Setting, name: str, release: Version) -> bool:
-    """Whether another setting has this name, or would get it. Then a new name for `setting` would
+def meant_names(start: EtcdStart, release: Version) -> Counter[str | None]:
+    """How many settings have each name, or would get it. With more than one, a new name would
     silently choose between two values."""
-    others = (each for each in start.settings if each is not setting)
-    return any(
-        name == (each.option if option(each.option) else nearest(each.option, release))
-        for each in others
-    )
+    options = (each.option for each in start.settings)
+    return Counter(name if option(name) else nearest(name, release) for name in options)
 
 
 def as_meant(start: EtcdStart, releases: Releases) -> EtcdStart:
     """The same with misspelled options under their right names, so that they are not missed."""
+    names = meant_names(start, releases[-1])
 
     def meant(setting: Setting) -> Setting:
         close = None if option(setting.option) else nearest(setting.option, releases[-1])
-        if not close or is_set_elsewhere(start, setting, close, releases[-1]):
+        if not close or names[close] > 1 or close in DESTRUCTIVE:
             return setting
         return replace(setting, option=close)
 
@@ -178,103 +169,32 @@ def _without_quotes(place: Place) -> Place:
     return place.part(text[1:-1]) if text[0] == text[-1] and text[0] in "\"'" else place
 
 
-def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
-    """Values that etcd does not read as they are meant."""
-    for setting in start.settings:
-        found = option(setting.option)
-        if found is None or setting.value is None or (setting.value == "" and found.default == ""):
-            continue
-        if setting.value == "" and setting.source is SettingSource.VARIABLE:
-            continue  # as if it were not set
-        bad = tuple(one for one in releases if native_problem(setting, one)[0])
-        if bad:
-            wrong, right = native_problem(setting, bad[-1])
+def left_on(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """Options for one start by hand, in a file that is used for every start."""
+    if start.is_managed or start.fragment.kind is FragmentKind.SHELL:
+        return
+    for name, effect in DESTRUCTIVE.items():
+        setting = start.find(name)
+        if setting and setting.value in GO_BOOLEANS[:6]:
             yield LintFinding(
-                "LINT-002",
-                Severity.ERROR,
-                setting.value_place,
+                "LINT-006",
+                Severity.WARNING,
+                setting.place,
                 setting.written,
-                wrong,
-                remedy=f"Write {right}." if right else "",
-                releases=named(bad, releases),
-                edits=(setting.with_value(right),) if right else (),
-            )
-
-
-def native_problem(setting: Setting, release: Version) -> tuple[str, str]:
-    """What is wrong with the value, and what etcd would accept. Both are empty for a good one."""
-    found = BY_NAME[setting.option]
-    value = setting.value or ""
-    if found.kind is OptionKind.PATH or found.name == "log-rotation-config-json":
-        return "", ""
-    if (
-        setting.source is SettingSource.CONFIG
-        and found.kind is OptionKind.DURATION
-        and value.isdigit()
-    ):
-        return "", ""  # nanoseconds
-    try:
-        wanted = check_value(found, value, release)
-    except ValueError as error:
-        if "IP addresses only" not in str(error):
-            return str(error), ""
-        return f"is {value!r}, but etcd listens on IP addresses only", _on_all_addresses(value)
-    if found.kind is OptionKind.BOOL and value not in GO_BOOLEANS:
-        return f"is {value!r}, which etcd does not accept", wanted
-    if found.kind in NUMBERS and value != wanted and value.lstrip("0") != wanted:
-        return f"is {value!r}, but etcd accepts a plain number only", wanted
-    if found.kind is OptionKind.GATES and "=" not in value:
-        return f"is {value!r}; a feature gate needs a value", wanted
-    if setting.source is SettingSource.CONFIG:
-        return _type_problem(found, setting, wanted)
-    return "", ""
-
-
-def _type_problem(found: Option, setting: Setting, wanted: str) -> tuple[str, str]:
-    """In a configuration file, JSON's types count."""
-    value = setting.value or ""
-    written = setting.value_place.text.lstrip()
-    if found.kind is OptionKind.DURATION and setting.is_text:
-        right = str(int(nanoseconds(wanted)))
-        return f"is {value!r}, but must be nanoseconds in a configuration file", right
-    if found.kind in (OptionKind.BOOL, *NUMBERS) and setting.is_text:
-        return f"is {written}, which is a text", wanted
-    if found.kind is OptionKind.RETENTION and not setting.is_text:
-        return f"is {value}, but must be a text in a configuration file", f'"{value}"'
-    if found.name in ("log-outputs", "cipher-suites") and not written.startswith(("[", "-")):
-        return f"is {value!r}, but must be a list in a configuration file", f"[{value}]"
-    return "", ""
-
-
-def _on_all_addresses(value: str) -> str:
-    """The same URLs with 0.0.0.0 where a name was; nothing if another one is wrong as well."""
-    try:
-        urls = [MemberUrl.parse(url.strip()) for url in value.split(",")]
-    except ValueError:
-        return ""
-    hosts = [
-        url.host if is_address(url.host) or url.host == "localhost" else "0.0.0.0" for url in urls
-    ]
-    right = [str(replace(url, host=host)) for url, host in zip(urls, hosts, strict=True)]
-    return ",".join(dict.fromkeys(right))
-
-
-def values_together(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
-    given = {each.option: each.value for each in start.settings if each.value is not None}
-    for name, what in check_together(given).items():
-        if setting := start.find(name):
-            yield LintFinding(
-                "LINT-002", Severity.ERROR, setting.value_place, setting.written, what
+                f"is on, so etcd will {effect}",
+                remedy="Remove it as soon as the member has started with it once."
+                if name == "force-new-cluster"
+                else "Remove it, unless the data may be lost.",
             )
 
 
 def stray_words(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """Words that belong to no option, such as `true` in `--client-cert-auth true`."""
+    flags = [each for each in start.settings if each.source is SettingSource.FLAG]
     for place in start.strays:
         why = f"etcd stops with: '{place.text}' is not a valid flag."
-        flags = [each for each in start.settings if each.source is SettingSource.FLAG]
-        earlier = [each for each in flags if each.place.end <= place.start]
-        before = earlier[-1] if earlier else None
+        earlier = bisect_right(flags, place.start, key=lambda each: each.place.end)
+        before = flags[earlier - 1] if earlier else None
         if before and place.text in GO_BOOLEANS and _is_next(before.place, place):
             what = f"has its value {place.text} as a separate word"
             remedy = f"Write {before.written}={place.text}."

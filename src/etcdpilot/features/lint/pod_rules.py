@@ -9,11 +9,8 @@ from yaml import Node
 
 from etcdpilot.features.lint.fragments import Fragment, FragmentKind
 from etcdpilot.features.lint.manifests import (
-    BrokenYamlError,
     child,
-    containers,
     elements,
-    parse,
     place_of,
     scalar,
 )
@@ -25,14 +22,10 @@ KEEPS_RUNNING = "/health?exclude=NOSPACE&serializable=true"
 
 
 def pod_findings(texts: Texts) -> Iterator[LintFinding]:
-    for fragment in texts.fragments:
+    for fragment, container in texts.containers:
         if fragment.kind is FragmentKind.POD:
-            try:
-                trees = parse(fragment)
-            except BrokenYamlError:
-                continue  # reported where the starts are read
-            for container in (each for tree in trees for each in containers(fragment, tree)):
-                yield from liveness(fragment, container.node)
+            yield from liveness(fragment, container.node)
+            if not fragment.document.is_template:
                 yield from data_in_container(fragment, container.node)
 
 

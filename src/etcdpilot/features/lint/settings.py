@@ -6,8 +6,9 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
+from functools import cached_property
 
-from etcdpilot.features.lint.fragments import Fragment
+from etcdpilot.features.lint.fragments import Fragment, FragmentKind
 from etcdpilot.features.lint.shell import Word
 from etcdpilot.features.lint.texts import Edit, Place, Statement
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
@@ -16,7 +17,17 @@ from etcdpilot.model.etcd.versions import Version
 
 # $VARIABLE, $(command), {{ template }}, %H of systemd, <your address>, ##ADDRESS##, {address}
 PLACEHOLDER = re.compile(r"[$`#{}<>…]|%[A-Za-z]|\.\.\.")
-WRITTEN_BY_ETCDPILOT = "# Written by etcdpilot"
+# Options that no other program has, apart from etcd's own tools: as flags, and as variables.
+_OWN = (
+    "listen-(?:client|peer)-urls|advertise-client-urls|initial-advertise-peer-urls"
+    "|initial-cluster(?:-state|-token)?|heartbeat-interval|election-timeout|quota-backend-bytes"
+    "|snapshot-count|auto-compaction-(?:mode|retention)|peer-(?:cert|key|trusted-ca)-file"
+    "|client-cert-auth|force-new-cluster"
+)
+OF_MEMBERS = re.compile(
+    rf"(?<![\w${{(-])(?:--?(?:{_OWN})|ETCD_(?i:{_OWN.replace('-', '_')}))(?![\w-])"
+)
+REFERENCE = re.compile(r"\$\{(\w+)\}|^\$(\w+)$")
 
 
 class SettingSource(Enum):
@@ -57,7 +68,7 @@ class Setting:
         return self.written.split()[-1] if self.written.strip() else ""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class EtcdStart:
     """An etcd that is started so. `flags` are all its arguments, also those without a meaning."""
 
@@ -69,18 +80,24 @@ class EtcdStart:
     is_service: bool = False
     last_word: Place | None = None  # where more flags can be added
     release: Version | None = None  # if the text says which etcd it is
+    passed_on: tuple[Setting, ...] = ()  # variables that hold flags, such as $ETCD_OPTS
 
     @property
     def is_managed(self) -> bool:
-        """Whether etcdpilot wrote it, and will write it again for another release."""
-        return WRITTEN_BY_ETCDPILOT in self.fragment.document.text
+        return self.fragment.document.is_ours
+
+    @property
+    def is_configuration_file(self) -> bool:
+        return self.fragment.kind is FragmentKind.CONFIG
 
     def find(self, name: str) -> Setting | None:
         """The setting that counts: flags come before variables, and the last flag wins."""
-        found = [each for each in self.settings if each.option == name]
-        flags = [each for each in found if each.source is SettingSource.FLAG]
-        best = flags or found
-        return best[-1] if best else None
+        return self._counting.get(name)
+
+    @cached_property
+    def _counting(self) -> dict[str, Setting]:
+        flags_last = sorted(self.settings, key=lambda each: each.source is SettingSource.FLAG)
+        return {each.option: each for each in flags_last}
 
     def value(self, name: str) -> str | None:
         """Its value; None if it is not set or not known."""
@@ -110,6 +127,8 @@ class EtcdStart:
         if self.settings[-1].source is SettingSource.FLAG:  # in the manifest of a pod
             item = re.match(r"[ \t]*- (?=[\"']?-)", lines.text)
             return (Edit(end, f"{item[0]}--{name}={value}\n"),) if item else ()
+        if self.fragment.kind is not FragmentKind.ENVIRONMENT:
+            return ()
         variable = "ETCD_" + name.upper().replace("-", "_")
         return (Edit(end, f'{variable}="{value}"\n'),)
 
@@ -119,7 +138,7 @@ def _added_flag(last: Place, flag: str) -> Edit:
     text = last.document.text
     line_start = text.rfind("\n", 0, last.start) + 1
     end = Place(last.document, last.end, last.end)
-    if not text[:line_start].rstrip(" \t\n").endswith("\\"):
+    if not text.endswith("\\\n", 0, line_start):
         return Edit(end, f" {flag}")
     indent = text[line_start : last.start]
     return Edit(end, f" \\\n{indent[: len(indent) - len(indent.lstrip())]}{flag}")
@@ -185,11 +204,7 @@ def _has_value(words: Sequence[Word], at: int) -> bool:
 
 def replaced(value: str, variables: dict[str, str]) -> str | None:
     """The value with its variables replaced; None if one of them is not known."""
-    for name, text in variables.items():
-        value = value.replace(f"${{{name}}}", text)
-        if value == f"${name}":
-            value = text
-    return known(value)
+    return known(REFERENCE.sub(lambda found: variables.get(found[1] or found[2], "$"), value))
 
 
 def known(value: str) -> str | None:

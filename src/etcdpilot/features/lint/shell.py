@@ -5,12 +5,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 REDIRECTION = re.compile(r"\d*(?:<<<|<<-?|<&|<|>>|>&|>\||>)|&>>?")
-VARIABLE = re.compile(r"\$(?:\{[^}]*\}|\w+|[@*#?!$-])")
+VARIABLE = re.compile(r"\$(?:\{[^}\n]{0,500}\}|\w+|[@*#?!$-])")
 OPERATORS = ";|&()"
+ORDINARY = re.compile(r"""[^ \t\r\n;|&()<>'"\\$`]+""")
+SPACES = re.compile(r"[ \t\r]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,9 +72,9 @@ class Scanner:
         output, reads_input = "", False
         while self.at < self.end:
             letter = self.text[self.at]
-            redirection = None if self.systemd else REDIRECTION.match(self.text, self.at, self.end)
             if self._skips_space():
                 continue
+            redirection = None if self.systemd else REDIRECTION.match(self.text, self.at, self.end)
             if letter == "\n" or (letter in OPERATORS and not self.systemd and not redirection):
                 self.at += 1
                 if words:
@@ -102,8 +104,8 @@ class Scanner:
         letter = self.text[self.at : self.at + 1]
         if self.at >= self.end or not letter:
             return False
-        if letter in " \t\r":
-            self.at += 1
+        if spaces := SPACES.match(self.text, self.at, self.end):
+            self.at = spaces.end()
         elif self.text.startswith("\\\n", self.at):
             self.at += 2
             while self.systemd and (
@@ -156,9 +158,11 @@ class Scanner:
                 text += self.text[self.at : self.at + length]
                 self.at += length
             else:
-                text += letter
-                unquoted += letter
-                self.at += 1
+                plain = ORDINARY.match(self.text, self.at, self.end)
+                letters = plain[0] if plain else letter
+                text += letters
+                unquoted += letters
+                self.at += len(letters)
         braces = not self.systemd and "," in unquoted.partition("{")[2].rpartition("}")[0]
         return Word(text, start, self.at, variable, braces)
 
@@ -194,6 +198,18 @@ class Scanner:
             return closing + 1 - self.at if closing > 0 else 1
         found = VARIABLE.match(self.text, self.at, self.end)
         return len(found[0]) if found else 1
+
+
+def commands_in(part: str, start: int, *, systemd: bool = False) -> tuple[ScriptCommand, ...]:
+    """The commands of a part of a text that begins at `start`."""
+
+    def moved(word: Word) -> Word:
+        return replace(word, start=word.start + start, end=word.end + start)
+
+    return tuple(
+        replace(command, words=tuple(map(moved, command.words)))
+        for command in Scanner(part, 0, len(part), systemd=systemd).commands()
+    )
 
 
 def _unescaped(found: re.Match[str]) -> str:

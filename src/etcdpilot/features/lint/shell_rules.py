@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections import defaultdict
 from collections.abc import Iterator
+from itertools import pairwise
 
+from etcdpilot.features.lint.fragments import FragmentKind
 from etcdpilot.features.lint.releases import Releases, failing, named
 from etcdpilot.features.lint.starts import ShellCommand, Texts
 from etcdpilot.features.lint.texts import Document, Edit, LintFinding, Place
@@ -14,32 +17,59 @@ from etcdpilot.model.etcd.releases import choices, flaws_of, recommended, warnin
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
 
-DOWNLOAD = re.compile(r"releases/download/v(3\.\d+\.\d+)|\bETCD_(?:VERSION|VER)=v?(3\.\d+\.\d+)")
-ARCHIVE = re.compile(r"\betcd-v(3\.\d+\.\d+)")
+NUMBERS = r"(3\.[0-9]{1,4}\.[0-9]{1,4})"
+DOWNLOAD = re.compile(rf"releases/download/v{NUMBERS}|\bETCD_(?:VERSION|VER)=v?{NUMBERS}")
+ARCHIVE = re.compile(rf"\betcd-v{NUMBERS}")
 
 
 def shell_findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
-    for command in texts.commands:
-        yield from waiting_starts(command, texts)
+    notifies = any((kind := unit.find("Type")) and kind.value == "notify" for unit in texts.units)
+    waits = notifies and any(len(start.peers) > 1 for start in texts.starts)
+    for before, command in pairwise((None, *texts.commands)):
+        assert command is not None
+        if waits:
+            yield from waiting_starts(command)
+        if before is not None:
+            yield from lost_flags(before, command)
         yield from old_api_by_http(command, releases)
         yield from missing_space(command)
+    in_scripts = defaultdict(list)
+    for command in texts.commands:
+        if command.fragment.kind is FragmentKind.SHELL:
+            in_scripts[command.fragment.document].append(command)
     for document in texts.documents:
-        own = [each for each in texts.commands if each.fragment.document == document]
-        if own:
+        if own := in_scripts[document]:
             yield from downloads(document)
             yield from copied_keys(own)
 
 
-def waiting_starts(command: ShellCommand, texts: Texts) -> Iterator[LintFinding]:
+def lost_flags(before: ShellCommand, command: ShellCommand) -> Iterator[LintFinding]:
+    """A line that begins with a flag, behind a command of etcd that lacks its backslash."""
+    flag, last = command.words[0], before.words[-1]
+    is_next = before.fragment is command.fragment and before.program.startswith(("etcd", "--"))
+    if is_next and re.match(r"--[a-z]", flag.text) and not command.fragment.document.has_branches:
+        between = command.fragment.place(last.end, flag.start)
+        is_plain = between.text.strip(" \t") == "\n" and bool(last.text.strip())
+        yield LintFinding(
+            "LINT-008",
+            Severity.ERROR,
+            command.fragment.place(flag.start, flag.end),
+            flag.text.partition("=")[0],
+            "is not part of the command, because the line before it does not end with a backslash",
+            "The command runs without the option.",
+            "End the line before it with a backslash, with nothing behind it.",
+            edits=(Edit(command.fragment.place(last.end, last.end), " \\"),) if is_plain else (),
+        )
+
+
+def waiting_starts(command: ShellCommand) -> Iterator[LintFinding]:
     """With Type=notify, the first member is only ready when a majority runs."""
     words = [word.text for word in command.words]
     starts = "start" in words or ("enable" in words and "--now" in words)
     if command.program != "systemctl" or not starts or "--no-block" in words:
         return
     service = words[-1].removesuffix(".service")
-    units = [unit for unit in texts.units if (kind := unit.find("Type")) and kind.value == "notify"]
-    is_cluster = any(len(start.peers) > 1 for start in texts.starts)
-    if not units or not is_cluster or not service.startswith("etcd"):
+    if not service.startswith("etcd"):
         return
     word = command.words[0]
     end = command.fragment.place(word.end, word.end)
@@ -58,12 +88,12 @@ def waiting_starts(command: ShellCommand, texts: Texts) -> Iterator[LintFinding]
 
 def old_api_by_http(command: ShellCommand, releases: Releases) -> Iterator[LintFinding]:
     """`curl …/v2/keys`: most often to create a token for discovery."""
+    if command.program not in ("curl", "wget"):
+        return
     word = next(
         (each for each in command.words if re.search(r"/v2/(?:keys|members|stats)", each.text)),
         None,
     )
-    if command.program not in ("curl", "wget"):
-        return
     public = next((each for each in command.words if "discovery.etcd.io/new" in each.text), None)
     if public:
         yield LintFinding(

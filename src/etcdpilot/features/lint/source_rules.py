@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import re
-from codecs import BOM_UTF8
 from collections.abc import Iterator
 
-from etcdpilot.features.lint.fragments import FragmentKind
 from etcdpilot.features.lint.releases import Releases, failing, named
 from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
-from etcdpilot.features.lint.starts import Texts
 from etcdpilot.features.lint.texts import Edit, LintFinding, Place
-from etcdpilot.features.lint.units import variables_in
 from etcdpilot.model.findings import Severity
 
 SECURITY = ("cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "auto-tls")
@@ -141,7 +137,7 @@ def version_variable(start: EtcdStart, releases: Releases) -> Iterator[LintFindi
 def exported_lines(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """systemd does not understand `export` in an environment file."""
     for setting in start.settings:
-        if start.is_service and setting.written.startswith("export"):
+        if start.is_service and setting.written.split()[0] == "export":
             name = setting.written.split()[-1]
             at = setting.place.start
             word = Place(setting.place.document, at, at + len(setting.written))
@@ -155,22 +151,3 @@ def exported_lines(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
                 f"Write {name}=… without export.",
                 edits=(Edit(word, name),),
             )
-
-
-def marked_first_lines(texts: Texts) -> Iterator[LintFinding]:
-    """Not corrected: the option would take effect, and it may be the data directory."""
-    for fragment in texts.fragments:
-        if fragment.kind is FragmentKind.ENVIRONMENT and fragment.document.saved.startswith(
-            BOM_UTF8
-        ):
-            first = next(variables_in(fragment), None)
-            if first is not None and first.place.line == 1:
-                yield LintFinding(
-                    "LINT-003",
-                    Severity.ERROR,
-                    first.place,
-                    first.name,
-                    "has a byte-order mark before it",
-                    "systemd ignores such a line in an environment file.",
-                    "Check that the value is right for this member, and save the file as UTF-8 without the mark.",
-                )

@@ -3,25 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import dropwhile
 
-from yaml import MappingNode, Node
-
+from etcdpilot.features.lint.containers import Container, container_run, containers, script_of
 from etcdpilot.features.lint.fragments import Fragment, FragmentKind, fragments
 from etcdpilot.features.lint.manifests import (
     BrokenYamlError,
-    child,
     config_settings,
-    containers,
-    items,
     parse,
-    place_of,
-    scalar,
     with_separator,
 )
-from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource, flags_in
-from etcdpilot.features.lint.shell import Scanner, ScriptCommand, Word
+from etcdpilot.features.lint.settings import OF_MEMBERS, EtcdStart, Setting, SettingSource, flags_in
+from etcdpilot.features.lint.shell import Scanner, ScriptCommand, Word, commands_in
 from etcdpilot.features.lint.texts import Document, Statement
 from etcdpilot.features.lint.units import (
     Unit,
@@ -29,14 +25,18 @@ from etcdpilot.features.lint.units import (
     assignments,
     command_words,
     read_unit,
-    variable_setting,
     variables_in,
 )
 from etcdpilot.model.etcd.versions import Version
 
-WRAPPERS = ("sudo", "nohup", "exec", "env", "time", "nice")
-USER_OPTIONS = ("-u", "-g", "--user", "--group")  # of sudo, with the user in the next word
-RELEASE = re.compile(r"(?:etcd[-:/]v?|/v)(3\.\d+\.\d+)")
+WRAPPERS = ("sudo", "nohup", "exec", "env", "time", "nice", "ionice", "setsid", "command")
+KEYWORDS = ("if", "then", "elif", "else", "while", "until", "do", "!", "{")
+WITH_VALUE = ("-u", "-g", "--user", "--group", "-n", "-c")  # options of these, with a next word
+# etcd, /usr/bin/etcd, etcd.exe, $ETCD, ${ETCD_BIN}, ${BIN}/etcd
+ETCD = re.compile(
+    r"(?:.*[/\\])?etcd(?:\.exe)?|\$\{?(?i:etcd(?:_?(?:bin|binary|cmd|exec|path))?)\}?"
+)
+RELEASE = re.compile(r"(?:etcd[-:/]v?|/v)(3\.[0-9]{1,4}\.[0-9]{1,4})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +64,12 @@ class Texts:
     units: list[Unit] = field(default_factory=list)
     commands: list[ShellCommand] = field(default_factory=list)
     broken: list[BrokenYamlError] = field(default_factory=list)
+    containers: list[tuple[Fragment, Container]] = field(default_factory=list)  # that run etcd
+
+    @property
+    def kinds(self) -> dict[str, FragmentKind]:
+        """By name, for documents that are one thing as a whole."""
+        return {each.document.name: each.kind for each in self.fragments if each.is_whole_file}
 
 
 def read(documents: Sequence[Document], kinds: Mapping[str, FragmentKind] | None = None) -> Texts:
@@ -75,93 +81,171 @@ def read(documents: Sequence[Document], kinds: Mapping[str, FragmentKind] | None
         for document in documents
         for each in fragments(document, (kinds or {}).get(document.name))
     )
+    files = EnvironmentFiles(found.fragments)
     for fragment in found.fragments:
         match fragment.kind:
             case FragmentKind.UNIT:
                 unit = read_unit(fragment)
                 found.units.append(unit)
-                found.starts += unit_starts(unit, found.fragments)
+                read_service(unit, files, found)
             case FragmentKind.SHELL:
-                commands = list(shell_commands(fragment))
-                found.commands += commands
-                found.starts += [start for each in commands for start in shell_starts(each)]
-            case FragmentKind.POD:
-                found.starts += pod_starts(fragment, found.broken)
-            case FragmentKind.CONFIG | FragmentKind.ENVIRONMENT:
-                found.starts += file_starts(fragment, found.broken)
+                scanner = Scanner(fragment.text, fragment.start, fragment.end)
+                read_script(fragment, scanner.commands(), found)
+            case FragmentKind.POD | FragmentKind.COMPOSE:
+                read_containers(fragment, files, found)
+            case FragmentKind.ENVIRONMENT:
+                note_file(fragment, tuple(variables_in(fragment)), found)
+            case FragmentKind.CONFIG:
+                found.starts += configured_starts(fragment, found.broken)
             case FragmentKind.CFSSL:
                 pass  # see certificate_rules
     return found
 
 
-def unit_starts(unit: Unit, others: Sequence[Fragment]) -> Iterator[EtcdStart]:
-    """What the unit starts, with the variables that it sets and reads from files."""
-    settings: list[Setting] = []
-    is_complete = True
-    for entry in unit.all("EnvironmentFile"):
-        path = entry.value.lstrip("-")
-        file = find_file(path, FragmentKind.ENVIRONMENT, others) or unnamed_file(
-            unit.fragment, others
+class EnvironmentFiles:
+    """The environment files among the fragments, by their paths."""
+
+    def __init__(self, others: Sequence[Fragment]) -> None:
+        self._by_name: defaultdict[str, list[Fragment]] = defaultdict(list)
+        self._unnamed: dict[Document, Fragment] = {}
+        for each in others:
+            if each.kind is FragmentKind.ENVIRONMENT and each.path:
+                self._by_name[each.path.rpartition("/")[2]].append(each)
+            elif each.kind is FragmentKind.ENVIRONMENT and "ETCD_LISTEN_" in each.own_text:
+                self._unnamed.setdefault(each.document, each)
+
+    def find(self, path: str, reader: Fragment) -> Fragment | None:
+        """The one with that path, or with the same name in another directory. A guide often shows
+        the variables in a block, and says only in the text around it where they belong."""
+        named = self._by_name.get(path.rpartition("/")[2], [])
+        exact = next((each for each in named if each.path.endswith(path)), None)
+        unnamed = self._unnamed.get(reader.document) if reader.is_example else None
+        return exact or next(iter(named), unnamed)
+
+    def variables(self, paths: Iterable[str], reader: Fragment) -> tuple[list[Setting], bool]:
+        """Those of all files, and whether all were found."""
+        found = [self.find(path, reader) for path in paths]
+        return [each for file in found if file for each in variables_in(file)], all(found)
+
+
+def read_script(fragment: Fragment, commands: Iterable[ScriptCommand], found: Texts) -> None:
+    before, last = len(found.starts), None
+    for last in shell_commands(fragment, commands):
+        note_command(last, found, is_complete=not fragment.is_example or bool(last.environment))
+    if last and len(found.starts) == before:
+        note_variables(fragment, last.environment, found)
+
+
+def note_variables(fragment: Fragment, variables: Iterable[Setting], found: Texts) -> None:
+    """For a wrapper or a drop-in: it is not known what starts etcd, but these are meant for it."""
+    own = tuple(each for each in variables if each.name.startswith("ETCD_"))
+    is_unit = fragment.kind is FragmentKind.UNIT
+    if own and (is_unit or any(OF_MEMBERS.match(each.name) for each in own)):
+        note_file(fragment, own, found)
+
+
+def note_file(fragment: Fragment, variables: Sequence[Setting], found: Texts) -> None:
+    holders = tuple(filter(holds_flags, variables))
+    own = tuple(each for each in variables if each.name.startswith("ETCD_") and each not in holders)
+    place = own[0].place if own else fragment.place(fragment.start, fragment.start)
+    found.starts.append(EtcdStart(fragment, place, own, is_complete=False))
+    for holder in holders:
+        flags = tuple(flags_of(fragment, holder))
+        found.starts.append(
+            EtcdStart(fragment, holder.place, flags, is_complete=False, passed_on=(holder,))
         )
-        is_complete = is_complete and file is not None
-        if file:
-            settings += variables_in(file)
+
+
+def read_service(unit: Unit, files: EnvironmentFiles, found: Texts) -> None:
+    """What the unit starts, with the variables that it sets and reads from files."""
+    fragment = unit.fragment
+    paths = (entry.value.lstrip("-") for entry in unit.all("EnvironmentFile"))
+    settings, is_complete = files.variables(paths, fragment)
     own: list[Setting] = []
     for entry in unit.all("Environment"):
         if not entry.value:
             own.clear()
         words = command_words(entry)
-        own += assignments(unit.fragment, words, Statement(entry.place.whole_lines, len(words)))
-    settings += own
+        own += assignments(fragment, words, Statement(entry.place.whole_lines, len(words)))
+    environment = (*own, *settings)  # systemd lets the files override
+    before = len(found.starts)
     for entry in unit.all("ExecStart"):
-        words = unwrapped(without_shell(unit.fragment, command_words(entry)))
-        if not starts_member(words):
-            continue
-        yield start_of(unit.fragment, words, settings, is_complete=is_complete, is_service=True)
+        words = unwrapped(without_shell(fragment, command_words(entry)))
+        if words:
+            command = ShellCommand(fragment, ScriptCommand(words), words, environment)
+            note_command(command, found, is_complete=is_complete, is_service=True)
+    if len(found.starts) == before:
+        note_variables(fragment, own, found)
+    elif any(map(holds_flags, own)):
+        note_file(fragment, tuple(filter(holds_flags, own)), found)
 
 
-def shell_starts(command: ShellCommand) -> Iterator[EtcdStart]:
-    if starts_member(command.words) and len(command.words) > 1:
-        settings = list(command.environment)
-        settings += [assignment(command.fragment, word) for word in command.command.assignments]
-        is_complete = not command.fragment.is_example or bool(command.environment)
-        yield start_of(command.fragment, command.words, settings, is_complete=is_complete)
+def note_command(
+    command: ShellCommand, found: Texts, *, is_complete: bool, is_service: bool = False
+) -> EtcdStart | None:
+    """Add it, or what it runs in a container. Returns the member that it starts."""
+    fragment, image = command.fragment, ""
+    settings = list(command.environment)
+    if run := container_run(fragment, command.words):
+        passed = tuple(each for each in settings if not each.written.startswith("ETCD"))
+        settings, is_complete, image = [*passed, *run.variables], run.is_complete, run.image
+        words = unwrapped(without_shell(fragment, run.words))
+        if not words:
+            return None
+        command, is_service = (
+            ShellCommand(fragment, ScriptCommand(words), words, run.variables),
+            False,
+        )
+    found.commands.append(command)
+    is_bare = len(command.words) == 1 and fragment.kind is FragmentKind.SHELL
+    if not starts_member(command.words) or (is_bare and (fragment.is_example or not settings)):
+        return None
+    settings += [assignment(fragment, word) for word in command.command.assignments]
+    start = start_of(
+        fragment, command.words, settings, is_complete=is_complete, is_service=is_service
+    )
+    found.starts.append(with_release(start, image))
+    return found.starts[-1]
+
+
+def with_release(start: EtcdStart, image: str) -> EtcdStart:
+    release = RELEASE.search(image)
+    return replace(start, release=Version.parse(release[1])) if release else start
 
 
 def starts_member(words: Sequence[Word]) -> bool:
     """Whether this is a member. `etcd gateway` and `etcd --version` are none, and neither are lines
     that begin with etcd in the output of a command."""
-    if not words or words[0].text.rpartition("/")[2] != "etcd":
+    if not words or not ETCD.fullmatch(words[0].text):
         return False
     others = [word.text for word in words[1:]]
     asks = {"--version", "-version", "--help", "-help", "-h"} & set(others)
     return not asks and (not others or words[1].has_variable or others[0].startswith("-"))
 
 
-def pod_starts(fragment: Fragment, broken: list[BrokenYamlError]) -> Iterator[EtcdStart]:
+def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -> None:
     try:
-        found = [each for tree in parse(fragment) for each in containers(fragment, tree)]
+        every = [each for tree in parse(fragment) for each in containers(fragment, tree)]
     except BrokenYamlError as error:
-        broken.append(error)
+        found.broken.append(error)
         return
-    for container in found:
-        settings = [pod_variable(fragment, each) for each in container.variables]
-        start = start_of(fragment, container.words, settings, is_complete=True, is_service=True)
-        start = replace(start, settings=tuple(map(as_list_item, start.settings)))
-        release = RELEASE.search(container.image)
-        yield replace(start, last_word=None, release=Version.parse(release[1]) if release else None)
-
-
-def pod_variable(fragment: Fragment, node: Node) -> Setting:
-    """From an item of `env`."""
-    name, value = child(node, "name"), child(node, "value")
-    assert name is not None and value is not None
-    parts = [place_of(fragment, part) for _, key, each in items(node) for part in (key, each)]
-    is_flow = isinstance(node, MappingNode) and node.flow_style
-    place = place_of(fragment, node) if is_flow else parts[0].until(parts[-1])
-    value_place = place_of(fragment, value).part(scalar(value))
-    whole = with_separator(place)
-    return variable_setting(scalar(name), scalar(value), scalar(name), value_place, place, whole)
+    is_pod = fragment.kind is FragmentKind.POD
+    for container in every:
+        from_files, has_all = files.variables(container.files, fragment)
+        inherited = (*from_files, *container.variables)
+        is_complete = has_all and container.is_complete and len(container.commands) == 1
+        before = len(found.starts)
+        for command in shell_commands(fragment, container.commands):
+            command = replace(command, environment=(*inherited, *command.environment))
+            if start := note_command(command, found, is_complete=is_complete, is_service=is_pod):
+                settings = (
+                    map(as_list_item, start.settings) if container.is_list else start.settings
+                )
+                start = replace(start, settings=tuple(settings), last_word=None)
+                found.starts[-1] = with_release(start, container.image)
+                found.containers.append((fragment, container))
+        if len(found.starts) == before:
+            note_variables(fragment, container.variables, found)
 
 
 def as_list_item(setting: Setting) -> Setting:
@@ -170,18 +254,31 @@ def as_list_item(setting: Setting) -> Setting:
     return replace(setting, whole=with_separator(setting.place))
 
 
-def file_starts(fragment: Fragment, broken: list[BrokenYamlError]) -> Iterator[EtcdStart]:
-    """An environment file or a configuration file by itself."""
+def configured_starts(fragment: Fragment, broken: list[BrokenYamlError]) -> Iterator[EtcdStart]:
     place = fragment.place(fragment.start, fragment.start)
-    if fragment.kind is FragmentKind.ENVIRONMENT:
-        settings = tuple(variables_in(fragment))
-        yield EtcdStart(fragment, place, settings, is_complete=False)
-        return
     try:
         for tree in parse(fragment):
-            yield EtcdStart(fragment, place, tuple(config_settings(fragment, tree)))
+            settings = tuple(config_settings(fragment, tree))
+            yield EtcdStart(
+                fragment, place, settings, is_complete=not fragment.document.is_template
+            )
     except BrokenYamlError as error:
         broken.append(error)
+
+
+def holds_flags(variable: Setting) -> bool:
+    """Such as ETCD_OPTS or DAEMON_ARGS, which a unit or a script puts behind the program."""
+    is_named_so = re.fullmatch(r"(?:ETCD|DAEMON)\w*_(?:OPTS|OPTIONS|ARGS|FLAGS)", variable.name)
+    return bool(is_named_so) and variable.value_place.text.lstrip().startswith("-")
+
+
+def flags_of(fragment: Fragment, variable: Setting) -> list[Setting]:
+    place = variable.value_place
+    if place.document != fragment.document:
+        return []  # that file is checked by itself
+    text = fragment.text[place.start : place.end].replace("\\\n", "  ").replace("\n", " ")
+    words = [word for each in commands_in(text, place.start, systemd=True) for word in each.words]
+    return flags_in(fragment, (Word("etcd", place.start, place.start), *words), {})[0]
 
 
 def start_of(
@@ -192,59 +289,42 @@ def start_of(
     is_complete: bool,
     is_service: bool = False,
 ) -> EtcdStart:
-    variables = {
-        each.written.split()[-1]: each.value for each in settings if each.value is not None
-    }
+    variables = {each.name: each.value for each in settings if each.value is not None}
     flags, strays, seen_all = flags_in(fragment, words, variables)
     release = RELEASE.search(words[0].text)
     return EtcdStart(
         fragment,
         fragment.place(words[0].start, words[0].end),
-        (*(each for each in settings if "ETCD_" in each.written), *flags),
+        (*(x for x in settings if x.name.startswith("ETCD_") and not holds_flags(x)), *flags),
         tuple(strays),
-        is_complete and seen_all,
+        is_complete and seen_all and not fragment.document.is_template,
         is_service,
         fragment.place(words[-1].start, words[-1].end),
         Version.parse(release[1]) if release else None,
     )
 
 
-def find_file(path: str, kind: FragmentKind, others: Sequence[Fragment]) -> Fragment | None:
-    """The part with that path, or with the same file name in another directory."""
-    name = path.rpartition("/")[2]
-    same_kind = [each for each in others if each.kind is kind]
-    for each in same_kind:
-        if path and (each.path == path or each.path.endswith(path)):
-            return each
-    return next((each for each in same_kind if name and each.path.rpartition("/")[2] == name), None)
-
-
-def unnamed_file(unit: Fragment, others: Sequence[Fragment]) -> Fragment | None:
-    """A guide often shows the variables in a block, and says only in the text around it where they
-    belong."""
-    for each in others:
-        is_near = unit.is_example and each.document == unit.document and not each.path
-        if (
-            is_near
-            and each.kind is FragmentKind.ENVIRONMENT
-            and "ETCD_LISTEN_" in each.text[each.start : each.end]
-        ):
-            return each
-    return None
-
-
-def shell_commands(fragment: Fragment) -> Iterator[ShellCommand]:
-    """Its commands in order, with the variables that were exported before."""
-    exported: dict[str, Setting] = {}
-    for command in Scanner(fragment.text, fragment.start, fragment.end).commands():
+def shell_commands(fragment: Fragment, commands: Iterable[ScriptCommand]) -> Iterator[ShellCommand]:
+    """In order, with the variables of etcd that were exported before, and those that they use."""
+    own: dict[str, Setting] = {}
+    others: dict[str, Setting] = {}
+    for command in commands:
+        command = replace(
+            command, words=tuple(dropwhile(lambda x: x.text in KEYWORDS, command.words))
+        )
         words = unwrapped(command.words[len(command.assignments) :])
         if words and words[0].text == "export":
             found = assignments(fragment, words[1:], export_statement(fragment, words))
             for word, setting in zip(words[1:], found, strict=True):
                 if "=" in word.text:
-                    exported[setting.written] = setting
+                    (own if word.text.startswith("ETCD") else others)[setting.written] = setting
+        elif words and words[0].text == "unset":
+            for word in words[1:]:
+                own.pop(word.text, None)
         elif words:
-            yield ShellCommand(fragment, command, words, tuple(exported.values()))
+            used = (name for word in words for name in re.findall(r"\$\{?(\w+)", word.text))
+            environment = (*own.values(), *(others[name] for name in used if name in others))
+            yield ShellCommand(fragment, command, words, environment)
 
 
 def export_statement(fragment: Fragment, words: Sequence[Word]) -> Statement:
@@ -262,9 +342,10 @@ def unwrapped(words: Sequence[Word]) -> tuple[Word, ...]:
     """Without `sudo`, `nohup` and variables before the program."""
     at = 0
     while at < len(words) and (
-        words[at].text in WRAPPERS or (at > 0 and re.match(r"-|\w+=", words[at].text))
+        words[at].text.rpartition("/")[2] in WRAPPERS
+        or (at > 0 and re.match(r"-|\w+=", words[at].text))
     ):
-        at += 2 if words[at].text in USER_OPTIONS else 1
+        at += 2 if words[at].text in WITH_VALUE else 1
     return tuple(words[at:])
 
 
@@ -275,11 +356,10 @@ def without_shell(fragment: Fragment, words: tuple[Word, ...]) -> tuple[Word, ..
         first = words[0]
         text = first.text.lstrip("-@+!:")
         words = (Word(text, first.end - len(text), first.end), *words[1:])
-    is_shell = len(words) > 2 and words[0].text.rpartition("/")[2] in ("sh", "bash")
-    if not is_shell or words[1].text != "-c":
+    script = script_of(words)
+    if script is None:
         return words
-    scanner = Scanner(fragment.text, words[2].start + 1, words[2].end - 1)
-    found = [command for command in scanner.commands() if command.words]
+    found = commands_in(fragment.text[script.start + 1 : script.end - 1], script.start + 1)
     if not found:
         return words
     last = found[-1]

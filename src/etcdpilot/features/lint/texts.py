@@ -2,21 +2,45 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable
+import re
+from bisect import bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Generic, TypeVar
 
+from etcdpilot.features.lint import masking
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Severity
 
+Item = TypeVar("Item")
 
-@dataclass(frozen=True, slots=True)
+
+@dataclass(frozen=True)
 class Document:
     """A file that was given: its path, and its text. `saved`: its bytes when it was read."""
 
     name: str
     text: str = field(repr=False)
     saved: bytes = field(default=b"", repr=False, compare=False)
+
+    @cached_property
+    def line_starts(self) -> list[int]:
+        return [0, *(found.end() for found in re.finditer("\n", self.text))]
+
+    @cached_property
+    def is_ours(self) -> bool:
+        """Whether etcdpilot wrote it, and will write it again for another release."""
+        return "# Written by etcdpilot" in self.text
+
+    @cached_property
+    def is_template(self) -> bool:
+        return masking.is_template(self.text)
+
+    @cached_property
+    def has_branches(self) -> bool:
+        return masking.has_branches(self.text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +54,12 @@ class Place:
     @property
     def line(self) -> int:
         """Counted from 1."""
-        return self.document.text.count("\n", 0, self.start) + 1
+        return bisect_right(self.document.line_starts, self.start)
+
+    @property
+    def is_in_comment(self) -> bool:
+        before = self.document.text[self.document.line_starts[self.line - 1] : self.start]
+        return before.lstrip().startswith(("#", ";")) or " #" in before
 
     @property
     def text(self) -> str:
@@ -76,6 +105,29 @@ class Place:
         return Place(self.document, start, len(text) if end < 0 else end + 1)
 
 
+class ByPlace(Generic[Item]):
+    """Finds what is near a place, without looking at everything in a long file."""
+
+    WIDTH = 64
+
+    def __init__(self, items: Iterable[tuple[Place, Item]] = ()) -> None:
+        self._items: defaultdict[tuple[str, int], list[Item]] = defaultdict(list)
+        for place, item in items:
+            self.add(place, item)
+
+    def add(self, place: Place, item: Item) -> None:
+        for key in self._keys(place):
+            self._items[key].append(item)
+
+    def near(self, place: Place) -> Iterator[Item]:
+        """At least those whose place touches it, some of them more than once."""
+        return (item for key in self._keys(place) for item in self._items.get(key, ()))
+
+    def _keys(self, place: Place) -> Iterator[tuple[str, int]]:
+        for part in range(place.start // self.WIDTH, place.end // self.WIDTH + 1):
+            yield place.document.name, part
+
+
 @dataclass(frozen=True, slots=True)
 class Statement:
     """`Environment=` or `export` with its assignments. Without any, both mean something else."""
@@ -118,30 +170,33 @@ def compatible(findings: Iterable[LintFinding]) -> list[LintFinding]:
     """Those whose corrections can be made together. Of two that touch the same text, one is made:
     what has to go need not be corrected before."""
     chosen: list[LintFinding] = []
-    edits: list[Edit] = []
+    edits: ByPlace[Edit] = ByPlace()
     for finding in sorted(findings, key=lambda finding: not _deletes(finding)):
         if finding.edits and not any(
-            _touch(one, other) for one in finding.edits for other in edits
+            _touch(one, other) for one in finding.edits for other in edits.near(one.place)
         ):
             chosen.append(finding)
-            edits += finding.edits
+            for edit in finding.edits:
+                edits.add(edit.place, edit)
     return chosen
 
 
 def corrected(document: Document, findings: Iterable[LintFinding]) -> Document:
     """The document with the corrections of these findings, which must be `compatible`."""
     edits = [edit for each in findings for edit in each.edits if edit.place.document == document]
-    for statement, count in Counter(edit.statement for edit in edits).items():
-        if statement is not None and count == statement.assignments:
-            edits = [edit for edit in edits if not statement.whole.contains(edit.place)]
-            edits.append(Edit(statement.whole, statement.instead))
-    text = document.text
-    for edit in sorted(edits, key=lambda edit: (edit.place.start, edit.place.end), reverse=True):
-        before, new = text[: edit.place.start], edit.text
-        if edit.place.start == len(document.text) and new.endswith("\n") and before[-1:] != "\n":
+    counts = Counter(edit.statement for edit in edits)
+    emptied = [each for each, count in counts.items() if each and count == each.assignments]
+    going = ByPlace((each.whole, each.whole) for each in emptied)
+    edits = [x for x in edits if not any(whole.contains(x.place) for whole in going.near(x.place))]
+    edits += [Edit(each.whole, each.instead) for each in emptied]
+    text, parts, at = document.text, [], 0
+    for edit in sorted(edits, key=lambda edit: (edit.place.start, edit.place.end)):
+        new = edit.text
+        if edit.place.start == len(text) and new.endswith("\n") and text[-1:] != "\n":
             new = f"\n{new}"  # a new line after a last one without a line end
-        text = before + new + text[edit.place.end :]
-    return replace(document, text=text)
+        parts += [text[at : edit.place.start], new]
+        at = edit.place.end
+    return replace(document, text="".join(parts) + text[at:]) if edits else document
 
 
 def _deletes(finding: LintFinding) -> bool:

@@ -4,49 +4,58 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections import defaultdict
 from collections.abc import Iterator
+from math import inf
+from pathlib import PurePosixPath
 
 from etcdpilot.features.lint.fragments import FragmentKind
-from etcdpilot.features.lint.settings import PLACEHOLDER, WRITTEN_BY_ETCDPILOT
+from etcdpilot.features.lint.settings import PLACEHOLDER, EtcdStart
 from etcdpilot.features.lint.starts import (
-    ShellCommand,
     Texts,
-    starts_member,
-    unwrapped,
-    without_shell,
 )
-from etcdpilot.features.lint.texts import Edit, LintFinding, Place
+from etcdpilot.features.lint.texts import Document, Edit, LintFinding, Place
 from etcdpilot.features.lint.units import Unit, UnitSetting, command_words
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Severity
 
+ANY_DIRECTORY = "*"
 SHELL_WORDS = re.compile(r"&&|\|\|?|\d?>>?|\d?>&\d|&|<|\$\(.*|`.*")
 
 
 def unit_findings(texts: Texts) -> Iterator[LintFinding]:
     """Everything about the units that start etcd."""
+    starts = defaultdict(list)
+    for each in texts.starts:
+        starts[each.fragment].append(each)
+    written = {
+        each.path.rpartition("/")[2]: each.path
+        for each in texts.fragments
+        if each.kind is FragmentKind.ENVIRONMENT
+    }
+    created = created_directories(texts)
     for unit in texts.units:
-        start = next((each for each in unit.all("ExecStart") if _starts_etcd(unit, each)), None)
+        programs = [each.place.start for each in starts[unit.fragment] if each.last_word]
+        entries = (x for x in unit.all("ExecStart") if x.place.end >= min(programs, default=inf))
+        start = next(entries, None)
         if start is None:
             continue
         yield from broken_lines(unit)
         yield from shell_syntax(unit, start)
         yield from endless_restarts(unit)
         yield from own_conflict(unit)
-        yield from environment_files(unit, texts)
-        yield from working_directory(unit, texts)
-
-
-def _starts_etcd(unit: Unit, entry: UnitSetting) -> bool:
-    words = unwrapped(without_shell(unit.fragment, command_words(entry)))
-    return starts_member(words)
+        yield from environment_files(unit, written)
+        if unit.fragment.document in created:
+            yield from working_directory(
+                unit, created[unit.fragment.document], starts[unit.fragment]
+            )
 
 
 def broken_lines(unit: Unit) -> Iterator[LintFinding]:
     """A backslash too many or too few."""
     for place in unit.joined:
         text = place.document.text
-        next_line = text[text.find("\n", place.start) + 1 :].partition("\n")[0].strip()
+        next_line = line_at(place.document, text.find("\n", place.start) + 1)
         if place.text.lstrip().startswith("\\"):
             what = f"ends with a backslash, which makes {next_line} a part of this command"
             why = (
@@ -71,8 +80,7 @@ def broken_lines(unit: Unit) -> Iterator[LintFinding]:
         )
     for place in unit.cut:
         line_start = place.end + 1
-        text = place.document.text
-        flag = re.split(r"[\s=]", text[line_start:].lstrip(), maxsplit=1)[0]
+        flag = re.split(r"[\s=]", line_at(place.document, line_start), maxsplit=1)[0]
         yield LintFinding(
             "LINT-005",
             Severity.ERROR,
@@ -83,6 +91,10 @@ def broken_lines(unit: Unit) -> Iterator[LintFinding]:
             "Add a backslash at the end of the line before it.",
             edits=(Edit(place, " \\"),),
         )
+
+
+def line_at(document: Document, start: int) -> str:
+    return Place(document, start, start).whole_lines.text.strip()
 
 
 def shell_syntax(unit: Unit, start: UnitSetting) -> Iterator[LintFinding]:
@@ -107,9 +119,7 @@ def shell_syntax(unit: Unit, start: UnitSetting) -> Iterator[LintFinding]:
 def endless_restarts(unit: Unit) -> Iterator[LintFinding]:
     """A member that was removed from its cluster exits with 0."""
     restart = unit.find("Restart")
-    is_ours = (
-        WRITTEN_BY_ETCDPILOT in unit.fragment.document.text
-    )  # it stops a removed member itself
+    is_ours = unit.fragment.document.is_ours  # it stops a removed member itself
     if restart and restart.value == "always" and not is_ours:
         yield LintFinding(
             "LINT-006",
@@ -138,13 +148,12 @@ def own_conflict(unit: Unit) -> Iterator[LintFinding]:
             )
 
 
-def environment_files(unit: Unit, texts: Texts) -> Iterator[LintFinding]:
-    """In a guide, the unit should read the file that the guide writes."""
-    written = {each.path for each in texts.fragments if each.kind is FragmentKind.ENVIRONMENT}
+def environment_files(unit: Unit, written: dict[str, str]) -> Iterator[LintFinding]:
+    """In a guide, the unit should read the file that the guide writes. `written`: their paths by
+    name."""
     for entry in unit.all("EnvironmentFile"):
         path = entry.value.lstrip("-")
-        name = path.rpartition("/")[2]
-        other = next((each for each in written if each.rpartition("/")[2] == name), "")
+        other = written.get(path.rpartition("/")[2], "")
         is_guide = unit.fragment.is_example and other.startswith("/")
         if is_guide and other != path:
             outcome = (
@@ -162,23 +171,18 @@ def environment_files(unit: Unit, texts: Texts) -> Iterator[LintFinding]:
             )
 
 
-def working_directory(unit: Unit, texts: Texts) -> Iterator[LintFinding]:
+def working_directory(
+    unit: Unit, created: set[str], starts: list[EtcdStart]
+) -> Iterator[LintFinding]:
     """systemd does not create it. Only a guide shows whether anybody does."""
     entry = unit.find("WorkingDirectory")
     if not entry or entry.value.startswith(("-", "~", "%")) or not unit.fragment.is_example:
         return
-    commands = [each for each in texts.commands if each.fragment.document == unit.fragment.document]
     path = posixpath.normpath(entry.value)
     states = [posixpath.join("/var/lib", each.value) for each in unit.all("StateDirectory")]
     is_known = PLACEHOLDER.search(path) is None
-    if (
-        not is_known
-        or not commands
-        or path in states
-        or any(_creates(each, path) for each in commands)
-    ):
+    if not is_known or path in states or {path, ANY_DIRECTORY} & created:
         return
-    starts = [each for each in texts.starts if each.fragment == unit.fragment]
     is_fixed = all((each.value("data-dir") or "").startswith("/") for each in starts)
     yield LintFinding(
         "LINT-006",
@@ -195,12 +199,19 @@ def working_directory(unit: Unit, texts: Texts) -> Iterator[LintFinding]:
     )
 
 
-def _creates(command: ShellCommand, path: str) -> bool:
-    """`mkdir` and `install -d`, or a package of etcd."""
-    words = [word.text for word in command.words]
-    if command.program in ("yum", "dnf", "apt", "apt-get", "zypper"):
-        return "install" in words and any(word.startswith("etcd") for word in words)
-    makes = command.program == "mkdir" or (command.program == "install" and "-d" in words)
-    return makes and any(
-        f"{posixpath.normpath(word)}/".startswith(f"{path}/") for word in words[1:]
-    )
+def created_directories(texts: Texts) -> dict[Document, set[str]]:
+    """For each document with commands, what `mkdir` and `install -d` create. A package of etcd may
+    create any directory."""
+    created: dict[Document, set[str]] = {}
+    for command in texts.commands:
+        if command.fragment.kind is not FragmentKind.SHELL:
+            continue
+        own = created.setdefault(command.fragment.document, set())
+        words = [word.text for word in command.words]
+        if command.program in ("yum", "dnf", "apt", "apt-get", "zypper"):
+            if "install" in words and any(word.startswith("etcd") for word in words):
+                own.add(ANY_DIRECTORY)
+        elif command.program == "mkdir" or (command.program == "install" and "-d" in words):
+            for path in map(PurePosixPath, map(posixpath.normpath, words[1:])):
+                own.update(map(str, (path, *path.parents)))
+    return created

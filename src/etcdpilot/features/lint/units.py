@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from etcdpilot.features.lint.fragments import Fragment
+from etcdpilot.features.lint.fragments import LINE_OF_VARIABLES, Fragment
 from etcdpilot.features.lint.settings import Setting, SettingSource, known
-from etcdpilot.features.lint.shell import Scanner, Word
+from etcdpilot.features.lint.shell import Word, commands_in
 from etcdpilot.features.lint.texts import Place, Statement
 
 ASSIGNMENT = re.compile(r"[A-Z][A-Za-z0-9]+[ \t]*=|\[\w+\]")
@@ -79,20 +79,23 @@ def _value_end(
     fragment: Fragment, line_end: int, joined: list[Place], cut: list[Place] | None
 ) -> int:
     """Where a value ends that may go on in the next lines."""
-    text = fragment.text
+    text, is_continued = fragment.text, False
     while line_end < fragment.end:
         next_end = _line_end(text, line_end + 1, fragment.end)
         following = text[line_end + 1 : next_end]
         line_start = text.rfind("\n", 0, line_end) + 1
         comment = COMMENT.search(text, line_start, line_end) if cut is not None else None
-        stripped = text[: comment.start() if comment else line_end].rstrip(" \t")
-        if stripped.endswith("\\"):
-            if ASSIGNMENT.match(following.strip()):
-                start = len(stripped[:-1].rstrip(" \t"))
+        stripped = text[line_start : comment.start() if comment else line_end].rstrip(" \t")
+        if stripped.endswith("\\") or (is_continued and stripped.lstrip().startswith(("#", ";"))):
+            is_continued = True
+            if not stripped.endswith("\\"):
+                pass  # systemd skips a comment between continued lines
+            elif ASSIGNMENT.match(following.strip()):
+                start = line_start + len(stripped[:-1].rstrip(" \t"))
                 joined.append(fragment.place(start, line_end))
                 return start
-            if len(stripped) < line_end:
-                joined.append(fragment.place(len(stripped), line_end))
+            elif line_start + len(stripped) < line_end:
+                joined.append(fragment.place(line_start + len(stripped), line_end))
         elif cut is not None and re.match(r"[ \t]*--?[a-z]", following):
             cut.append(fragment.place(line_end, line_end))
         else:
@@ -113,22 +116,32 @@ def command_words(entry: UnitSetting) -> tuple[Word, ...]:
     # a line that lacks its backslash belongs to the command as well
     part = COMMENT.sub(lambda found: " " * len(found[0]), text[start:end])
     part = re.sub(r"\\[ \t]+(?=\n|$)", lambda found: " " * len(found[0]), part)
+    part = re.sub(r"(?<=\n)[ \t]*[#;].*", lambda found: " " * len(found[0]), part)
     part = re.sub(r"(?<!\\)\n", " ", part)
-    scanner = Scanner(text[:start] + part + text[end:], start, end, systemd=True)
-    return tuple(word for command in scanner.commands() for word in command.words)
+    return tuple(word for each in commands_in(part, start, systemd=True) for word in each.words)
 
 
 def variables_in(fragment: Fragment) -> Iterator[Setting]:
     """What an environment file sets. `export` before a name is kept in `written`."""
-    pattern = re.compile(r"^[ \t]*((?:export[ \t]+)?(\w+))=([^\n]*)", re.MULTILINE)
-    for found in pattern.finditer(fragment.text, fragment.start, fragment.end):
-        raw = found[3].rstrip()
-        start = found.start(3)
-        value = raw[1:-1] if len(raw) > 1 and raw[0] == raw[-1] and raw[0] in "'\"" else raw
-        start += raw.index(value) if value != raw else 0
-        place = fragment.place(found.start(1), found.end())
-        value_place = fragment.place(start, start + len(value))
-        yield variable_setting(found[2], value, found[1], value_place, place, place.whole_lines)
+    for found in LINE_OF_VARIABLES.finditer(fragment.text, fragment.start, fragment.end):
+        if found["name"] is None:
+            continue
+        raw, start = split_comment(found["value"])[0], found.start("value")
+        is_quoted = len(raw) > 1 and raw[0] == raw[-1] and raw[0] in "'\""
+        value = raw[1:-1] if is_quoted else raw
+        place = fragment.place(found.start("written"), found.end())
+        value_place = fragment.place(start + is_quoted, start + is_quoted + len(value))
+        value = "$" if "\n" in value.replace("\\\n", "") else value.replace("\\\n", "")
+        name, written = found["name"], found["written"]
+        yield variable_setting(name, value, written, value_place, place, place.whole_lines)
+
+
+def split_comment(raw: str) -> tuple[str, str]:
+    """The value as it was meant, and the comment behind it, which only a shell takes for one."""
+    quoted = re.match(r""""(?:[^"\\]|\\.)*+"|'[^']*+'""" + "|", raw, re.DOTALL)
+    comment = re.compile(r"(?:^|(?<=\s))#").search(raw, quoted.end() if quoted else 0)
+    at = comment.start() if comment else len(raw)
+    return raw[:at].rstrip(), raw[at:]
 
 
 def variable_setting(

@@ -7,7 +7,7 @@ contents of the files, such as the variables of other programs.
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ from etcdpilot.features.lint.manifests import BrokenYamlError, items, parse, pla
 from etcdpilot.features.lint.settings import Setting, SettingSource
 from etcdpilot.features.lint.shell import Scanner
 from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Edit, LintFinding, Place
+from etcdpilot.features.lint.texts import ByPlace, Edit, LintFinding, Place
 from etcdpilot.features.lint.units import command_words, read_unit, variables_in
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.etcd_options import option
@@ -51,11 +51,14 @@ def require_only_corrected(before: Texts, after: Texts, made: Sequence[LintFindi
     `after`."""
     edits = [edit for finding in made for edit in finding.edits]
     old = settings_of(before)
-    corrected = [each for each in old if any(is_for(edit, each) for edit in edits)]
+    by_place = ByPlace((place, x) for x in edits for place in (x.place, x.removes) if place)
+    corrected = [each for each in old if any(is_for(x, each) for x in by_place.near(each.place))]
     require_same_options(old, corrected, settings_of(after), edits)
     require_variables_unused(before, after, corrected)
     meant = [*(each.place for each in corrected), *(finding.place for finding in made)]
-    require_same_contents(before, after, edits, meant)
+    require_same_contents(before, after, by_place, ByPlace((each, each) for each in meant))
+    if len(after.broken) > len(before.broken):
+        raise UnsafeCorrection(after.broken[-1].place.document.name, "leave invalid YAML")
     if count_strays(after) > count_strays(before):
         raise UnsafeCorrection(edits[0].place.document.name, "leave a word that is no option")
 
@@ -102,23 +105,23 @@ def require_variables_unused(before: Texts, after: Texts, corrected: list[Settin
     """A variable that is removed or renamed may be needed by another command, or by another member
     that has no flag for it."""
     defined = {each.name for each in settings_of(after)}
-    for variable in corrected:
-        if variable.source is not SettingSource.VARIABLE or variable.name in defined:
-            continue
-        used = re.compile(rf"\$[{{(]?{re.escape(variable.name)}\b")
-        is_used = any(used.search(each.text) for part in after.fragments for each in contents(part))
-        has_flag = {
-            start.find(variable.option) != variable
-            for start in before.starts
-            if variable in start.settings and start.fragment.kind is not FragmentKind.ENVIRONMENT
-        }
-        if is_used or len(has_flag) > 1:
+    gone = [x for x in corrected if x.source is SettingSource.VARIABLE and x.name not in defined]
+    if not gone:
+        return
+    texts = (each.text for part in after.fragments for each in contents(part))
+    used = {name for text in texts for name in re.findall(r"\$[{(]?(\w+)", text)}
+    has_flag = defaultdict(set)
+    for start in before.starts:
+        for each in start.settings if start.fragment.kind is not FragmentKind.ENVIRONMENT else ():
+            has_flag[each.place].add(start.find(each.option) != each)
+    for variable in gone:
+        if variable.name in used or len(has_flag[variable.place]) > 1:
             name = variable.place.document.name
             raise UnsafeCorrection(name, f"take {variable.name} from a command that uses it")
 
 
 def require_same_contents(
-    before: Texts, after: Texts, edits: list[Edit], meant: list[Place]
+    before: Texts, after: Texts, edits: ByPlace[Edit], meant: ByPlace[Place]
 ) -> None:
     """A content may change only if an edit is inside it, or is meant for it."""
     old, new = (
@@ -126,10 +129,10 @@ def require_same_contents(
     )
     left = Counter((each.place.document.name, each.text) for each in new)
     for each in old:
-        touching = [edit for edit in edits if edit.place.touches(each.place)]
+        touching = [edit for edit in edits.near(each.place) if edit.place.touches(each.place)]
         if touching and (
             all(each.place.contains(edit.place) for edit in touching)
-            or any(place.touches(each.place) for place in meant)
+            or any(place.touches(each.place) for place in meant.near(each.place))
         ):
             continue
         key = (each.place.document.name, each.text)
@@ -153,7 +156,7 @@ def contents(fragment: Fragment) -> Iterator[FileElement]:
                 for word in command.words:
                     if word.text != "export":  # it goes with its last variable
                         yield FileElement(word.text, fragment.place(word.start, word.end))
-        case FragmentKind.CONFIG | FragmentKind.POD | FragmentKind.CFSSL:
+        case FragmentKind.CONFIG | FragmentKind.POD | FragmentKind.COMPOSE | FragmentKind.CFSSL:
             with suppress(BrokenYamlError):  # then all its contents are missing
                 for tree in parse(fragment):
                     yield from values(fragment, tree, "", place_of(fragment, tree))

@@ -60,8 +60,8 @@ def _integer(position: int, text: str, number: int) -> NumberNode:
 def _parse_integer(text: str) -> int | None:
     """Go's integer with a base prefix and underscores, if it fits 64 bits."""
     sign, digits = (text[0], text[1:]) if text[:1] in ("+", "-") else ("", text)
-    if not _INTEGER.fullmatch(digits):
-        return None
+    if not _INTEGER.fullmatch(digits) or (digits[0] != "0" and len(digits) > 100):
+        return None  # Python refuses to convert thousands of digits
     number = int(digits.replace("_", ""), _base(digits)) * (-1 if sign == "-" else 1)
     fits = -(1 << 63) <= number < (1 << 63 if sign else 1 << 64)
     return number if fits else None

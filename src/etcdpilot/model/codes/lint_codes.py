@@ -37,7 +37,8 @@ LINT_FINDINGS: dict[str, Explanation] = {
     ),
     "LINT-005": Explanation(
         "systemd reads the unit differently than it looks",
-        "A backslash at the end of a line joins it with the next one. Only a shell understands redirections and `&&`.",
+        "A backslash at the end of a line joins it with the next one. Only a shell understands redirections, `&&`, and "
+        "a comment behind a value.",
         "So etcd gets too few or too many options, or a setting of systemd has no effect.",
         "Correct the line that the message names, then run "
         + Command.shell("systemctl daemon-reload")
@@ -45,7 +46,8 @@ LINT_FINDINGS: dict[str, Explanation] = {
     ),
     "LINT-006": Explanation(
         "The member will not start again, or will lose its data",
-        "A directory or file that the service needs is not there, or the data is in a place that does not last.",
+        "A directory or file that the service needs is not there, the data is in a place that does not last, or an "
+        "option for one repair was left on.",
         "A running member may go on, but its next start fails, or it loses its data.",
         "Create the directories first, and keep the data in a directory such as `/var/lib/etcd`.",
     ),
@@ -57,7 +59,8 @@ LINT_FINDINGS: dict[str, Explanation] = {
     ),
     "LINT-008": Explanation(
         "A command has a typing error",
-        "A space or quotes are missing, or an argument is not what it was meant to be.",
+        "A space or quotes are missing, or an argument is not what it was meant to be. A web page or an editor may have "
+        "changed dashes, quotes or line ends.",
         "The command fails, or does something else.",
         "Write the command that the message names.",
     ),

@@ -1,0 +1,104 @@
+"""Tells which files, and which lines, `lint` has not understood. It must not call them fine."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from etcdpilot.features.lint.fragments import Fragment, FragmentKind
+from etcdpilot.features.lint.settings import OF_MEMBERS
+from etcdpilot.features.lint.starts import Texts
+from etcdpilot.features.lint.texts import Document, LintFinding, Place
+
+TOOLS = ("etcdctl", "etcdutl", "etcdpilot")
+SEARCHING = ("grep", "sed", "awk", "pgrep")
+
+
+@dataclass(frozen=True, slots=True)
+class Unchecked:
+    """`line` is 0 if it is the whole file."""
+
+    file: str
+    line: int
+    why: str
+
+
+def unchecked(
+    texts: Texts, findings: Iterable[LintFinding], named: Sequence[str]
+) -> list[Unchecked]:
+    """At most one for each file. One that was not `named`, but read for a unit, may be empty."""
+    understood = understood_lines(texts)
+    for each in findings:
+        understood[each.place.document].add(each.place.line)
+    found = []
+    parts = defaultdict(list)
+    for fragment in texts.fragments:
+        parts[fragment.document].append(fragment)
+    broken = {each.place.document: each for each in texts.broken if each.place.document.is_template}
+    for document in texts.documents:
+        if document in broken and not document.name.endswith(".md"):
+            why = "this template is not YAML until it is filled in; check what it produces"
+            found.append(Unchecked(document.name, broken[document].place.line, why))
+            continue
+        lines = understood[document]
+        missed = next((place for part in parts[document] for place in flags_of(part, lines)), None)
+        if missed is not None:
+            why = f"{missed.text} is an option of etcd, but it is not clear how it gets to etcd"
+            found.append(Unchecked(document.name, missed.line, why))
+        elif not lines and document.name in named:
+            found.append(Unchecked(document.name, 0, why_not(document, parts[document])))
+    return found
+
+
+def understood_lines(texts: Texts) -> defaultdict[Document, set[int]]:
+    """Those that the rules for etcd have looked at."""
+    lines: defaultdict[Document, set[int]] = defaultdict(set)
+    for place in _understood(texts):
+        last = Place(place.document, place.end, place.end).line
+        lines[place.document].update(range(place.line, last + 1))
+    return lines
+
+
+def _understood(texts: Texts) -> Iterator[Place]:
+    for start in texts.starts:
+        yield from start.strays
+        yield from (setting.place for setting in start.settings)
+        yield from (variable.place for variable in start.passed_on)
+        if start.fragment.kind is not FragmentKind.ENVIRONMENT and start.place.text:
+            yield start.place
+    for command in texts.commands:
+        searches = command.program in SEARCHING and any(
+            OF_MEMBERS.search(x.text) for x in command.words
+        )
+        if command.program in TOOLS or searches:
+            yield command.fragment.place(command.words[0].start, command.words[-1].end)
+    for fragment in texts.fragments:
+        if fragment.kind is FragmentKind.CFSSL:
+            yield fragment.place(fragment.start, fragment.start)
+    yield from (broken.place for broken in texts.broken if broken.is_certain)
+
+
+def flags_of(fragment: Fragment, understood: set[int]) -> Iterator[Place]:
+    """Options outside of comments that no rule has seen. Examples also show what programs print."""
+    if fragment.is_example:
+        return
+    for flag in OF_MEMBERS.finditer(fragment.text, fragment.start, fragment.end):
+        place = fragment.place(*flag.span())
+        if fragment.kind is FragmentKind.SHELL and flag[0].startswith("ETCD_"):
+            continue  # one of the script itself, or in a file that it writes
+        if place.line not in understood and not place.is_in_comment:
+            yield place
+
+
+def why_not(document: Document, parts: list[Fragment]) -> str:
+    if not document.text.strip():
+        return "it is empty"
+    if document.name.endswith((".md", ".markdown")):
+        return "none of its code blocks starts or calls etcd"
+    if not parts:
+        return "it is no configuration file of etcd, manifest, Compose file or file for cfssl"
+    kind = parts[0].kind
+    if kind is FragmentKind.ENVIRONMENT:
+        return "it sets no variable of etcd"
+    return f"it was read as {kind.value}, and nothing in it starts or calls etcd"

@@ -1,0 +1,213 @@
+"""Rules about the values of options. Tests compare them with what real releases of etcd do."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from etcdpilot.features.lint.releases import EVERY_LINE, Releases, failing, named
+from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
+from etcdpilot.features.lint.texts import LintFinding
+from etcdpilot.model.addresses import MemberUrl, is_address
+from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind
+from etcdpilot.model.etcd.etcd_options import (
+    BY_NAME,
+    available,
+    check_together,
+    check_value,
+    option,
+)
+from etcdpilot.model.etcd.etcd_values import nanoseconds, why_not_meant
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.findings import Severity
+
+GO_BOOLEANS = ("1", "t", "T", "TRUE", "true", "True", "0", "f", "F", "FALSE", "false", "False")
+YAML_BOOLEANS = re.compile("(?i:y|n|yes|no|on|off|true|false)")
+# As Go writes whole numbers. YAML also has 1e4.
+WHOLE = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F_]{1,30}|0[0-7_]{0,30}|[1-9](?:_?[0-9]){0,30})")
+SCIENTIFIC = re.compile(r"[0-9]{1,18}(?:\.[0-9]{0,18})?(?:[eE]\+?[0-9]{1,2})?")
+CIPHER_SUITE = re.compile(
+    r"TLS_(?:(?:RSA|ECDHE_RSA|ECDHE_ECDSA)_WITH_)?(?:RC4_128_SHA|3DES_EDE_CBC_SHA|AES_(?:128|256)_CBC_SHA"
+    r"|AES_128_(?:CBC|GCM)_SHA256|AES_256_GCM_SHA384|CHACHA20_POLY1305(?:_SHA256)?)"
+)
+NUMBERS = (
+    OptionKind.INT,
+    OptionKind.UINT,
+    OptionKind.BYTES,
+    OptionKind.MEGABYTES,
+    OptionKind.MILLISECONDS,
+    OptionKind.SECONDS,
+)
+
+
+def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """Values that etcd does not read as they are meant."""
+    for setting in start.settings:
+        found = option(setting.option)
+        if found is None or setting.value is None or (setting.value == "" and found.default == ""):
+            continue
+        if setting.value == "" and setting.source is SettingSource.VARIABLE:
+            continue  # as if it were not set
+        having = [one for one in releases if available(setting.option, one)]
+        bad = tuple(one for one in having if native_problem(setting, one)[0])
+        if bad:
+            wrong, right = native_problem(setting, bad[-1])
+            starts = all(is_tolerated(setting, one) for one in bad)
+            yield LintFinding(
+                "LINT-002",
+                Severity.WARNING if starts else Severity.ERROR,
+                setting.value_place,
+                setting.written,
+                wrong,
+                "etcd starts, but has no documented meaning for this value." if starts else "",
+                remedy=f"Write {right}." if right else "",
+                releases=named(bad, releases)
+                if len(bad) < len(having) or len(releases) == 1
+                else "",
+                edits=(setting.with_value(right),) if right else (),
+            )
+        elif why := why_not_meant(setting.option, setting.value):
+            yield LintFinding(
+                "LINT-002", Severity.WARNING, setting.value_place, setting.written, why
+            )
+
+
+def is_tolerated(setting: Setting, release: Version) -> bool:
+    """Whether etcd starts although the value is not among those that it documents."""
+    value = as_etcd_reads(setting, release)
+    if setting.option in ("max-request-bytes", "max-concurrent-streams"):
+        return value == "0" and (release.line < (3, 6) or "streams" in setting.option)
+    if setting.option in ("quota-backend-bytes", "backend-batch-limit"):
+        return re.fullmatch("-[0-9]{1,18}", value) is not None
+    if setting.option == "bcrypt-cost":
+        return re.fullmatch("[0-9]{1,9}", value) is not None and not is_quoted(setting)
+    return setting.option == "metrics"
+
+
+def is_quoted(setting: Setting) -> bool:
+    return setting.source is SettingSource.CONFIG and setting.value_place.text[:1] in ("'", '"')
+
+
+def is_plain_yaml(setting: Setting) -> bool:
+    return setting.source is SettingSource.CONFIG and not is_quoted(setting)
+
+
+def _unknown_suite(value: str) -> str:
+    return next((x for x in value.split(",") if not CIPHER_SUITE.fullmatch(x.strip())), "")
+
+
+def as_etcd_reads(setting: Setting, release: Version) -> str:
+    """The usual spelling of a value that Go or YAML read in another one too."""
+    value, kind = setting.value or "", BY_NAME[setting.option].kind
+    in_yaml = is_plain_yaml(setting)
+    if kind in NUMBERS and WHOLE.fullmatch(value):
+        if in_yaml or kind is OptionKind.INT or not value.startswith("+"):
+            digits = value.replace("_", "")
+            is_octal = digits.lstrip("+-").isdigit() and digits.lstrip("+-").startswith("0")
+            with suppress(ValueError):
+                return str(int(digits, 8 if is_octal else 0))
+    elif kind in NUMBERS and in_yaml and SCIENTIFIC.fullmatch(value) and not float(value) % 1:
+        return str(int(float(value)))
+    elif setting.option == "log-level" and release.line > (3, 4):
+        return "warn" if value.lower() == "warning" and release.line > (3, 6) else value.lower()
+    return value
+
+
+def native_problem(setting: Setting, release: Version) -> tuple[str, str]:
+    """What is wrong with the value, and what etcd would accept. Both are empty for a good one."""
+    found = BY_NAME[setting.option]
+    value = as_etcd_reads(setting, release)
+    if found.name == "cipher-suites" and (unknown := _unknown_suite(value)):
+        return f"has {unknown!r}, which is not Go's name of a cipher suite", ""
+    if found.kind is OptionKind.BOOL and YAML_BOOLEANS.fullmatch(value) and is_plain_yaml(setting):
+        return "", ""
+    if found.kind is OptionKind.PATH or found.name == "log-rotation-config-json":
+        return "", ""
+    if (
+        setting.source is SettingSource.CONFIG
+        and found.kind is OptionKind.DURATION
+        and value.isdigit()
+    ):
+        return "", ""  # nanoseconds
+    if setting.source is SettingSource.CONFIG and found.name == "discovery-fallback":
+        release = EVERY_LINE[0]  # later releases do not read this key
+    try:
+        wanted = check_value(found, value, release)
+    except ValueError as error:
+        if "IP addresses only" not in str(error):
+            return str(error), ""
+        return f"is {value!r}, but etcd listens on IP addresses only", _on_all_addresses(value)
+    if found.kind is OptionKind.BOOL and value not in GO_BOOLEANS:
+        return f"is {value!r}, which etcd does not accept", wanted
+    if found.kind in NUMBERS and value != wanted:
+        return f"is {value!r}, but etcd accepts a plain number only", wanted
+    if found.kind is OptionKind.GATES and "=" not in value:
+        return f"is {value!r}; a feature gate needs a value", wanted
+    if setting.source is SettingSource.CONFIG:
+        return _type_problem(found, setting, wanted)
+    return "", ""
+
+
+def _type_problem(found: Option, setting: Setting, wanted: str) -> tuple[str, str]:
+    """In a configuration file, JSON's types count."""
+    value = setting.value or ""
+    written = setting.value_place.text.lstrip()
+    if found.kind is OptionKind.DURATION and setting.is_text:
+        right = str(int(nanoseconds(wanted)))
+        return f"is {value!r}, but must be nanoseconds in a configuration file", right
+    if found.kind is OptionKind.BOOL and not is_quoted(setting):
+        return f"is {value}, which is not true or false in YAML", wanted
+    if found.kind in (OptionKind.BOOL, *NUMBERS) and is_quoted(setting):
+        return f"is {written}, which is a text", wanted
+    if found.kind is OptionKind.RETENTION and not setting.is_text:
+        return f"is {value}, but must be a text in a configuration file", f'"{value}"'
+    if found.name in ("log-outputs", "cipher-suites") and not written.startswith(("[", "-")):
+        return f"is {value!r}, but must be a list in a configuration file", f"[{value}]"
+    return "", ""
+
+
+def _on_all_addresses(value: str) -> str:
+    """The same URLs with 0.0.0.0 where a name was; nothing if another one is wrong as well."""
+    try:
+        urls = [MemberUrl.parse(url.strip()) for url in value.split(",")]
+    except ValueError:
+        return ""
+    hosts = [
+        url.host if is_address(url.host) or url.host == "localhost" else "0.0.0.0" for url in urls
+    ]
+    right = [str(replace(url, host=host)) for url, host in zip(urls, hosts, strict=True)]
+    return ",".join(dict.fromkeys(right))
+
+
+def compaction_mode(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """The flag has the default `periodic`. Before 3.6, the configuration file has none."""
+    retention = start.find("auto-compaction-retention")
+    bad = failing(releases, lambda release: release.line >= (3, 6))
+    if not start.is_configuration_file or start.find("auto-compaction-mode") or not bad:
+        return
+    if retention and retention.value and retention.value != "0" and start.is_complete:
+        is_number = retention.value.isdigit()
+        yield LintFinding(
+            "LINT-004",
+            Severity.WARNING if is_number else Severity.ERROR,
+            retention.place,
+            retention.written,
+            "is set, but auto-compaction-mode is not",
+            "etcd then never compacts."
+            if is_number
+            else "etcd stops with: unsupported compaction mode.",
+            "Add auto-compaction-mode: periodic.",
+            named(bad, releases),
+            start.adding("auto-compaction-mode", "periodic"),
+        )
+
+
+def values_together(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    given = {each.option: each.value for each in start.settings if each.value is not None}
+    for name, what in check_together(given).items():
+        if setting := start.find(name):
+            yield LintFinding(
+                "LINT-002", Severity.ERROR, setting.value_place, setting.written, what
+            )
