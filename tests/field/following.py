@@ -31,7 +31,8 @@ async def follow(finding: Mapping[str, Any], user: User, member: Member) -> None
                 await serving(user, member)
             case ["etcdpilot", *words]:
                 ended = await user.agrees_to(words)
-                assert ended.code == 0, ended
+                may_lack_writes = words[:2] == ["recover", "data"] and "Wrote" in ended.out
+                assert ended.code == 0 or (may_lack_writes and ended.code == 1), ended
             case _:
                 script = f'PATH="$PATH:{user.cluster.binaries.etcdctl.parent}"; {command["line"]}'
                 ended = await run([*user.asking.enter, "sh", "-c", script], member.folder)

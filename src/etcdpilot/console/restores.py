@@ -58,7 +58,7 @@ def confirm_restore(meant: str | None, *, yes: bool) -> Question:
         )
         if not context.wanted.abilities.is_confirmed_by_name:
             if not yes and meant != name:
-                confirm(f"Restore {name} from {source}? Everything written since then is lost.")
+                confirm(f"Restore {name} from {source}? Writes that are not in it are lost.")
             return
         refused = Refused(
             f"{name} was not restored.",

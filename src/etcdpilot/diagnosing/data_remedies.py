@@ -20,6 +20,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.managers import Kubeadm
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
 NOT_ITS_OWN = (StartFault.FOREIGN_DATA, StartFault.REMOVED)
@@ -39,8 +40,6 @@ def data_remedy(
         return still_needed(member, evidence)
     if member.is_supported:
         return Remedy(first, replacement(member, evidence))
-    if can_be_rebuilt(member, evidence):
-        return rebuilding(member, evidence)
     if fault is StartFault.REMOVED and not evidence.managed:
         return Remedy(
             "Do not start it with this data. Ask the remaining members how it can join again:",
@@ -50,7 +49,10 @@ def data_remedy(
     spoiled = tuple(x for x in voting if x.is_spoiled and not can_be_rebuilt(x, evidence))
     voters = max(voters_of(member, evidence), len(voting))
     if voters - len(spoiled) > voters // 2:
+        if can_be_rebuilt(member, evidence):
+            return rebuilding(member, evidence)
         return Remedy(first, waiting(member, failed, evidence))
+    spoiled = tuple(x for x in voting if x.is_spoiled)  # rebuilding some would give no quorum
     return Remedy(first, last_resort(member, spoiled, voters, evidence))
 
 
@@ -268,7 +270,8 @@ def last_resort(
         return with_cluster_file(spoiled, bool(damaged), voters)
     manager = evidence.manager_of(member.asked.name)
     has_others = len(spoiled) < voters
-    if manager.can_be_adopted and (damaged or has_others) and (voters > 1 or member.asked.host):
+    is_adoptable = manager.can_be_adopted or isinstance(manager, Kubeadm)
+    if is_adoptable and (damaged or has_others) and (voters > 1 or member.asked.host):
         return after_adopting(member, spoiled, voters, evidence)
     if has_others:
         return with_survivors(spoiled, evidence)

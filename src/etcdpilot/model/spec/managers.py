@@ -25,6 +25,10 @@ RESTORE = Command.shell(
     "etcdutl snapshot restore SNAPSHOT --data-dir DIR --name NAME --initial-advertise-peer-urls PEER-URL "
     "--initial-cluster MEMBERS --bump-revision 1000000000 --mark-compacted"
 )
+AS_SNAPSHOT = Remedy(
+    "If the backup is compressed, an archive, a data directory or a copy of member/snap/db, first make SNAPSHOT of it:",
+    Command("recover data BACKUP --out SNAPSHOT", selects=False),
+)
 RESTORE_VALUES = (
     "DIR, NAME and PEER-URL are those of that member. MEMBERS is NAME=PEER-URL of every member that is "
     "restored, with commas."
@@ -142,6 +146,7 @@ class Manager:
             "On each, rename the data directory, and restore the same snapshot:",
             RESTORE,
             RESTORE_VALUES,
+            AS_SNAPSHOT,
             "Give the new directory the owner of the old one. Then, on every host:",
             self.start,
         )
@@ -417,7 +422,8 @@ class K3s(Manager):
     @property
     def restoring(self) -> Remedy:
         template = Command.shell("{} server --cluster-reset", self.program)
-        return self.reset(template.plus("--cluster-reset-restore-path SNAPSHOT"))
+        restore = self.reset(template.plus("--cluster-reset-restore-path SNAPSHOT"))
+        return Remedy(restore, AS_SNAPSHOT)
 
     @property
     def recovery(self) -> Remedy:

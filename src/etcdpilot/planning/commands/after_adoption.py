@@ -144,10 +144,11 @@ def without_quorum(members: Sequence[MemberCondition], *, new_ca: bool) -> Itera
     if len(named(members, Condition.MISSING, Condition.EMPTY)) == len(members):
         yield Remedy("No host that was read has data. Restore a backup:", restore)
         return
-    lost = named(members, Condition.MISSING, Condition.DAMAGED)
+    is_damaged = bool(named(members, Condition.DAMAGED))
+    recover = Command("recover data") if is_damaged else Command("recover quorum")
     yield Remedy(
         "Too few members have sound data for a quorum. Continue with what is left:",
-        Command("recover quorum").option("--lost", *lost),
+        recover.option("--lost", *missing),
         "Or, if you have a newer backup:",
         restore,
     )

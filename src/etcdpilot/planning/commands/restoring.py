@@ -329,6 +329,8 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
         yield (
             f"The cluster will only have the keys in {source.name}: newer writes are lost. The present data is renamed, "
             "not deleted."
+            if source.old_logs is None
+            else f"The cluster continues with {source.name}. The present data is renamed, not deleted."
         )
         if inputs.observed.membership.quorum.answering:
             yield (
