@@ -18,7 +18,6 @@ from etcdpilot.model.etcd.versions import Version
 from tests.extent import LONG, only_long
 from tests.local.advice import in_shell, suggested
 from tests.local.changing import KILLED, Cluster, had_quorum
-from tests.local.v2_api import ask_v2, put_v2, v2_value
 from tests.old_releases import (
     ETCD_3_1,
     ETCD_3_2,
@@ -139,16 +138,16 @@ def test_a_cluster_without_v3_data_and_v2_keys_reaches_3_6_in_one_command(cluste
 
 @only_long
 def test_an_upgrade_from_3_1_that_is_killed_again_and_again_loses_nothing(cluster: Cluster):
-    url = begin(cluster, ETCD_3_1, 3)
-    put_v2(url, "/service/leader", "db-1")
-    ask_v2(url, "GET", "/keys/service/leader?quorum=true")
+    cluster.begin_with(3, "--etcd", str(ETCD_3_1.directory / "etcd"))
+    export = '{"key": "/service/leader", "value": "db-1"}\n{"end": true, "keys": 1}\n'
+    cluster.run("kv", "import", "-", "--api", "v2", stdin=export)
     upgrade = ("upgrade", "3.6", *all_directories(), "--yes")
-    with cluster.under_load([f"http://127.0.0.1:{port}" for port, _ in cluster.ports[:3]]) as seen:
+    with cluster.under_load() as seen:
         for _ in range(40):
-            stopped = cluster.run_and_kill("after:4", *upgrade)
+            stopped = cluster.run_and_kill("after:9", *upgrade)
             if stopped.code != KILLED:
                 break
-            assert v2_value(url, "/service/leader") == "db-1"
+            assert "db-1" in cluster.run("kv", "export", "--api", "v2").out
         assert stopped.code == 3, stopped.err
         *copying, dropping = suggested(stopped.err)
         for line in copying:

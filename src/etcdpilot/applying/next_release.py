@@ -19,7 +19,8 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members import ask
-from etcdpilot.observing.pages import context_of, page, read_page
+from etcdpilot.observing.pages import page_in, read_page
+from etcdpilot.observing.same_subject import MemberSession
 from etcdpilot.observing.users import ask_whether_enabled
 
 if TYPE_CHECKING:
@@ -106,9 +107,8 @@ async def cluster_version_reached(context: StepContext) -> AsyncIterator[str]:
 
 async def cluster_version(connection: ClusterConnection, member: str) -> Line | None:
     """None if the member does not tell."""
-    endpoint = connection.endpoints[member]
-    answer = await page(endpoint, "/version", context_of(connection), ANSWER_SECONDS)
-    found = read_page(answer, json.loads)
+    with MemberSession(connection, member) as session:
+        found = read_page(await page_in(session, "/version", ANSWER_SECONDS), json.loads)
     fields = found.value if isinstance(found, Known) and isinstance(found.value, dict) else {}
     text = str(fields.get("etcdcluster"))
     return Version.parse(text).line if PATTERN.fullmatch(text) else None

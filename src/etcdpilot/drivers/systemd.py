@@ -69,7 +69,7 @@ class SystemdDriver(HostDriver):
         output = await (await self.hosts.ssh(self.name)).shell.run(
             "looking for data of the v2 API",
             v2_store.CHECK_AS_ROOT,
-            *v2_store.arguments(etcdutl, data),
+            *v2_store.arguments(etcdutl, data, self.start_question().options.get("wal-dir", "")),
             patience=v2_store.SECONDS,
             changes=False,
         )

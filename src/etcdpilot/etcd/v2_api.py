@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections.abc import Callable
+from functools import partial
 from urllib.parse import quote, urlencode
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -41,14 +43,19 @@ async def put_v2(connection: ClusterConnection, key: str, value: str) -> bool:
 async def v2_store_of(connection: ClusterConnection) -> V2Store | None:
     """What the members show of the v2 API. It is served if one of them serves it. None if no member
     answers over HTTP."""
-    answers = await asyncio.gather(*(v2_answer(connection, name) for name in connection.endpoints))
+    answers = await asyncio.gather(
+        *(
+            v2_answer(partial(session_with, each, connection))
+            for each in connection.endpoints.values()
+        )
+    )
     return next((each for each in V2Store if each in answers), None)
 
 
-async def v2_answer(connection: ClusterConnection, member: str) -> V2Store | str:
-    """What this member shows of the v2 API, or why it does not tell."""
+async def v2_answer(open_session: Callable[[], HttpSession]) -> V2Store | str:
+    """What a member shows of the v2 API, or why it does not tell."""
     try:
-        with session_with(connection.endpoints[member], connection) as session:
+        with open_session() as session:
             async with asyncio.timeout(ASK_SECONDS):
                 return await v2_store_at(session)
     except (OSError, ValueError) as error:

@@ -40,8 +40,15 @@ grep -aohs '/1/[^"[:cntrl:]]*"' "$1"/member/snap/*.snap "$2"/*.wal | grep -a /_ 
 HIDDEN_PART = re.compile(r"/_[^/]*")
 
 
-def arguments(etcdutl: str, data: str) -> tuple[str, ...]:
-    return (etcdutl, "check", "v2store", f"--data-dir={data}")
+def arguments(etcdutl: str, data: str, wal: str = "") -> tuple[str, ...]:
+    """`wal`: its separate directory. etcdutl finds nothing wrong if it finds no WAL."""
+    return (
+        etcdutl,
+        "check",
+        "v2store",
+        f"--data-dir={data}",
+        *([f"--wal-dir={wal}"] if wal else []),
+    )
 
 
 def is_in_wal(said: str) -> bool:

@@ -37,6 +37,10 @@ async def certificate_end(
     except (ssl.SSLError, ConnectionResetError) as error:
         if make_context is quick_context:  # a proxy may want another curve
             return await certificate_end(endpoint, own, client_context)
+        from etcdpilot.observing.same_subject import trusting_its_leaf
+
+        if pinned := await trusting_its_leaf(error, endpoint, own):
+            return await certificate_end(endpoint, pinned, client_context)
         return Unknown(str(error) or "it closed the connection")
     except (TimeoutError, OSError, ValueError) as error:
         return Unknown(str(error) or "it did not answer in time")

@@ -44,13 +44,14 @@ async def wrong_certificate(
     paths = tuple(
         options[name]
         for name in ("cert-file", "trusted-ca-file", "peer-cert-file", "peer-trusted-ca-file")
+        if name in options
     )
     host = await look_at_service(member, hosts, paths)
     texts = {file.path: file.text.encode() for file in host.files}
     for purpose, prefix in ((Purpose.PEER, "peer-"), (Purpose.SERVER, "")):
         certificate, authority = (
             texts.get(options[f"{prefix}cert-file"]),
-            texts.get(options[f"{prefix}trusted-ca-file"]),
+            texts.get(options.get(f"{prefix}trusted-ca-file", "")),
         )
         for what in wrong_with(certificate, authority, purpose, member, now):
             return f"its {purpose.value} certificate {what}"

@@ -11,6 +11,7 @@ import os
 import posixpath
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd import v2_api
@@ -20,6 +21,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.v2_api import V2Content, V2Logins, V2Node, V2Store
 from etcdpilot.observing.members import read_a_key
+from etcdpilot.observing.same_subject import MemberSession
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -43,10 +45,11 @@ def hidden_on_hosts(wanted: ClusterSpec, hosts: ClusterHosts) -> HiddenKeys | No
 
         if name not in wanted.names:
             return None
-        driver, data = driver_of(wanted, name, hosts), wanted.member(name).paths.data
+        driver = driver_of(wanted, name, hosts)
+        places = driver.start_question()
         try:
             doing = "looking for hidden keys of the v2 API"
-            return hidden_keys(await driver.run_script(doing, HIDDEN, data, f"{data}/member/wal"))
+            return hidden_keys(await driver.run_script(doing, HIDDEN, places.data, places.wal))
         except HostFailed:
             return None
 
@@ -73,7 +76,9 @@ async def serving_member(connection: ClusterConnection, preferred: str = "") -> 
     """None if all members that answer have the API off. ClusterFailed if none answers."""
     usable = [name for name in connection.endpoints if name not in connection.avoided]
     names = sorted(usable or connection.endpoints, key=lambda name: name != preferred)
-    answers = await asyncio.gather(*(v2_api.v2_answer(connection, name) for name in names))
+    answers = await asyncio.gather(
+        *(v2_api.v2_answer(partial(MemberSession, connection, name)) for name in names)
+    )
     for name, answer in zip(names, answers, strict=True):
         if isinstance(answer, V2Store) and answer is not V2Store.OFF:
             return name
@@ -96,7 +101,7 @@ async def catch_up(connection: ClusterConnection, member: str) -> bool:
 
 @asynccontextmanager
 async def v2_client(connection: ClusterConnection, member: str) -> AsyncIterator[V2Client]:
-    with v2_api.session_with(connection.endpoints[member], connection) as session:
+    with MemberSession(connection, member) as session:
         try:
             yield V2Client(session, os.environ.get(LOGIN, ""))
         except Denied as error:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import V2Copy
 
 NO_HIDDEN_KEYS = (
-    "v2 keys that begin with _ are missing: only the files of a member show their names."
+    "Any v2 keys that begin with _ are missing: only the files of a member show their names."
 )
 NOT_CURRENT = "The v2 keys may be outdated: they were read from a member without a quorum."
 
