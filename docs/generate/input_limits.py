@@ -47,5 +47,9 @@ Larger input is refused before it is parsed. Snapshots and key exports may have 
 
 {files}
 
+The limits below are found while the input is read or run. A confd template that loops without end can take some seconds to
+reach its limit. `lint` gives up after {patience:.0f} seconds of the processor, and as many more for every
+200,000 characters.
+
 {within}
 """

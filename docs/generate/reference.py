@@ -14,6 +14,7 @@ from docs.generate.input_limits import INNER_LIMITS, INPUT_LIMITS
 from docs.generate.texts import EXIT_CODES, TROUBLESHOOTING, VARIABLES
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.schema_document import json_schema
+from etcdpilot.features.lint.command import PATIENCE
 from etcdpilot.model.codes.codes import FINDINGS, PROMISES, Explanation
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.lint_codes import LINT_FINDINGS
@@ -230,6 +231,7 @@ def input_limits_page() -> str:
     ]
     return INPUT_LIMITS.format(
         files=table(("input", "given as", "size", "nesting"), rows),
+        patience=PATIENCE,
         within=table(("what", "limit"), [(what, f"{most:,}") for what, most in INNER_LIMITS]),
     )
 

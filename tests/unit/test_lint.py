@@ -18,7 +18,9 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint import command
 from etcdpilot.features.lint.checking import check, correct
 from etcdpilot.features.lint.releases import EVERY_LINE
+from etcdpilot.features.lint.starts import read
 from etcdpilot.features.lint.texts import Document, LintFinding
+from etcdpilot.features.lint.understanding import unchecked
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
@@ -580,6 +582,7 @@ def test_files_that_etcdpilot_writes_have_no_findings(
         assert len(written) >= 2
         assert check(written, EVERY_LINE) == []
         assert check(written, (release,)) == []
+        assert unchecked(read(written), [], []) == []
 
 
 def test_the_script_that_runs_before_a_member_starts_has_no_findings():

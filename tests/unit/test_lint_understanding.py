@@ -82,6 +82,7 @@ def start(flags):
         ("a.env", "ETCD_NAME=a\nETCD_DATA_DIR: /d\n", "not in the form NAME=value", None),
         ("a.env", "ETCD_QUOTA_BACKEND_BYTES=8\n", "is 8 bytes", None),
         ("a.sh", "etcd --name a\n  --pre-vote\n", "backslash", "etcd --name a \\\n  --pre-vote\n"),
+        ("a.yml", "data-dir: /d\npeer-transport-security:\n\tauto-tls: true\n", "with tabs", None),
         ("a.yml", "force-new-cluster: true\n", "drop all other members", None),
         ("a.service", start("--force-new-cluster"), "drop all other members", None),
         ("a.json", '{"CN": "a", "names": [{"C": "USA"}]}', 'C is "USA"', None),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from functools import lru_cache
 
 from etcdpilot.etcd.tls_context import readable
 from etcdpilot.files.pem_files import read_pem
@@ -20,6 +21,7 @@ def read_client_files(ca: str | None, cert: str | None, key: str | None) -> tupl
     return trusted, chain, private
 
 
+@lru_cache(maxsize=8)
 def require_pair(chain: bytes, private: bytes, cert: str, key: str) -> None:
     """`cert` and `key` are the names of the files."""
     if b"ENCRYPTED" in private:

@@ -191,6 +191,8 @@ def json_mistake(text: str, at: int) -> str:
         return "JSON has no comments; remove it"
     if letter in ("}", "]") and text[:at].rstrip().endswith(","):
         return f"remove the comma before {letter}"
+    if letter == "`":
+        return "remove the lines with backticks, which belong to Markdown"
     if letter == "'":
         return "JSON needs double quotes"
     return lookalike(letter)

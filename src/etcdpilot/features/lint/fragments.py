@@ -60,7 +60,7 @@ class Fragment:
 SECTION = re.compile(r"^[ \t]*\[(?:Unit|Service|Install)\][ \t]*$", re.MULTILINE)
 VARIABLE = re.compile(r"^ETCD_[A-Z0-9_]+=[^\n]*$", re.MULTILINE)
 FENCE = re.compile(
-    r"^[ \t]*(```+|~~~+)(?!diff)[^\n]*\n(.*?)(?:^[ \t]*\1|\Z)", re.MULTILINE | re.DOTALL
+    r"^[ \t]*(```++|~~~++)(?!diff)[^\n]*\n(.*?)(?:^[ \t]*\1|\Z)", re.MULTILINE | re.DOTALL
 )
 # One line of an environment file as systemd reads it: quotes and backslashes continue a value.
 LINE_OF_VARIABLES = re.compile(

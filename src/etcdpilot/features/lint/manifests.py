@@ -37,7 +37,9 @@ class BrokenYamlError(Exception):
 
 def parse(fragment: Fragment) -> list[Node]:
     """The trees of all documents in it, also of JSON. BrokenYamlError if it is neither."""
-    text = fragment.text[fragment.start : fragment.end].replace("\t", " ")
+    text = fragment.own_text
+    if fragment.is_example or text.lstrip().startswith("{"):
+        text = text.replace("\t", " ")  # JSON allows them, and a page may have added them
     text = re.sub("^\ufeff", "\n", text)  # libyaml does not count it in its offsets
     try:
         require_small(text)
@@ -47,6 +49,8 @@ def parse(fragment: Fragment) -> list[Node]:
         at = fragment.start + (mark.index if mark else 0)
         what = error.problem or "it cannot be read"
         place = fragment.place(at, at)
+        if re.match(r" *\t", place.whole_lines.text):
+            what = "YAML must be indented with spaces, not with tabs"
         raise BrokenYamlError(place, what, is_example=fragment.is_example) from None
     except yaml.YAMLError as error:
         place = fragment.place(fragment.start, fragment.start)

@@ -63,7 +63,6 @@ class Scanner:
         self.end = end
         self.systemd = systemd
         self.heredocs: list[Heredoc] = []
-        self._without_end: set[str] = set()  # words for which no text ends in the rest
 
     def commands(self) -> Iterator[ScriptCommand]:
         """All simple commands. `heredocs` is complete after the last one."""
@@ -121,17 +120,22 @@ class Scanner:
 
     def _read_heredocs(self, waiting: list[Word], path: str) -> None:
         for word in waiting:
-            if word.text in self._without_end:
+            if self._last_lines.get(word.text, -1) < self.at:
                 return
             found = re.compile(rf"^[ \t]*{re.escape(word.text)}[ \t]*$", re.MULTILINE).search(
                 self.text, self.at, self.end
             )
             if found is None:
-                self._without_end.add(word.text)
                 return
             is_literal = self.text[word.start] in "'\"\\"
             self.heredocs.append(Heredoc(self.at, found.start(), path, is_literal))
             self.at = min(found.end() + 1, self.end)
+
+    @cached_property
+    def _last_lines(self) -> dict[str, int]:
+        """Where each line stands for the last time, so that nobody searches in vain for it."""
+        lines = re.compile(r"^.*$", re.MULTILINE).finditer(self.text, self.at, self.end)
+        return {line[0].strip(" \t"): line.start() for line in lines}
 
     def word(self) -> Word:
         """The word that begins here. An empty one if there is none."""
