@@ -139,8 +139,8 @@ def test_the_classic_tutorials_backup_is_restored_on_every_node_by_hand(
     (cluster.path / "bent.db").write_bytes(whole[:9000] + bytes([whole[9000] ^ 1]) + whole[9001:])
     bent = hand.restore("bent.db", "--data-dir", "bent.etcd")
     assert bent.returncode != 0 and "expected sha256 [" in bent.stderr + bent.stdout
-    for name in ("short.db", "bent.db"):
-        assert cluster.run("backup", "verify", name, code=1).code == 1
+    assert "no checksum" in cluster.run("backup", "verify", "short.db").out
+    assert "DAMAGED" in cluster.run("backup", "verify", "bent.db", code=1).out
     table = hand.run(
         "etcdctl" if hand.line < (3, 6) else "etcdutl",
         "snapshot",

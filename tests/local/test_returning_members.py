@@ -96,7 +96,7 @@ def test_old_members_are_no_survivors_of_a_second_recovery(cluster: Restoring) -
     cluster.kill("etcd-0")
     assert cluster.states()["etcd-0"] == "down"
     assert "old" not in cluster.run("kv", "ls", code=6).out
-    assert "still have their data" in cluster.run("recover", "quorum", "--yes", code=3).err
+    assert "etcd-0 still has its data" in cluster.run("recover", "quorum", "--yes", code=3).err
     shutil.rmtree(cluster.state / "members" / "etcd-0" / "data")
     refused = cluster.run("apply", "--yes", code=3)
     assert f"kill {cluster.members()['etcd-1']}" in refused.out + refused.err

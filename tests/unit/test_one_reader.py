@@ -46,7 +46,6 @@ NOT_OF_USERS = (
     "state/store.py",
     "workflows/cluster_file.py",
     "workflows/machines.py",
-    "workflows/replaying.py",
     "workflows/timers/scheduling.py",
 )
 

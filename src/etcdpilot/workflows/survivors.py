@@ -255,13 +255,18 @@ class SurvivorCollector:
         try:
             result, survivor = await self.salvaged(name, self.place_of(name), None)
         except ClusterFailed as error:
-            self.damage.setdefault(name, (error.why.removesuffix("."),))
+            self.note_damage(name, (error.why.removesuffix("."),))
             raise
-        if result.damage:
-            self.damage.setdefault(name, damage_in(data, result))
+        self.note_damage(name, damage_in(data, result))
         if log.index < result.database_index or (result.wal and not result.wal.is_end_certain):
             self.logs[name] = replace(log, is_certain=False)
         return survivor
+
+    def note_damage(self, name: str, of_copy: tuple[str, ...]) -> None:
+        """A member that runs may have written while it was copied. It may even be part of a quorum
+        that cannot be seen from here, so only its log can show that it is damaged."""
+        if of_copy and name not in self.running:
+            self.damage.setdefault(name, of_copy)
 
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
