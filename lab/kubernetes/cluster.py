@@ -184,6 +184,13 @@ def install_etcdpilot(host: Host) -> None:
     """Put the etcdpilot of this working copy on the PATH of a host, until it is turned off."""
     host.share(Path(sys.base_prefix), Path(__file__).parents[2], Path(sys.prefix))
     host.run(f"ln -sf {shlex.quote(ETCDPILOT)} /usr/local/bin/etcdpilot")
+    for library in _sqlite_libraries():  # `recover data` needs it, and this Python comes without it
+        host.put(library, f"/usr/lib/{library.name}")
+
+
+def _sqlite_libraries() -> list[Path]:
+    """None if it is linked into Python."""
+    return sorted(Path("/usr/lib").glob("*/libsqlite3.so.0"))[:1]
 
 
 def last_logs(host: Host) -> str:

@@ -270,6 +270,21 @@ def test_a_node_that_has_booted_with_a_damaged_database_is_restored(
     wait_until_well(cluster, node)
 
 
+@only_long
+def test_a_damaged_wal_is_salvaged(cluster: Kubeadm, tmp_path: Path) -> None:
+    node = cluster.first
+    site, _ = adopt(cluster, tmp_path, [node])
+    cluster.wait_for("create configmap salvaged")
+    site.run("backup", "save")
+    crash_with_damage(node, "wal/*.wal", 3000, 16)
+    wait_for_log(node, '"level":"fatal"')
+
+    site.run("recover", "data", "--accept-data-loss", *MEANT, timeout=2 * PATIENCE)
+
+    assert "salvaged" in config_maps(node)
+    wait_until_well(cluster, node)
+
+
 def test_upkeep_renews_a_certificate_and_the_node_takes_backups(
     cluster: Kubeadm, tmp_path: Path
 ) -> None:

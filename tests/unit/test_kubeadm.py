@@ -195,6 +195,7 @@ def test_a_node_that_returns_with_old_data_is_stopped_and_not_added_again():
         ("member update n2", "kubeadm join"),
         ("upgrade 3.7", "kubeadm upgrade plan"),
         ("destroy", "kubeadm reset"),
+        ("recover password", "CN root"),
         ("migrate", "--from 10.0.0.3"),
     ],
 )

@@ -79,7 +79,8 @@ def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_loc
         not call.yes,
         show if call.prints_text else None,
     )
-    if phase_of(chosen.state) is None and len(rotation.phases) == len(PHASES) and call.prints_text:
+    is_whole = phase_of(chosen.state) is None and len(rotation.phases) == len(PHASES)
+    if is_whole and call.prints_text and not chosen.wanted.tls.issuer.renews_on_hosts:
         click.echo(
             "This takes three phases. After the first, your programs need the new ca.crt, and after the second, new "
             "certificates.\n"

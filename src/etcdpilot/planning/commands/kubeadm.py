@@ -155,6 +155,12 @@ def left_to_manager(command: str, wanted: ClusterSpec) -> Refusal | None:
     manager, asked = wanted.manager, Command.recorded(command)
     if asked.verb == "pki rotate-ca":
         return no_other_authority()
+    if asked.verb == "recover password":
+        return Refusal(
+            "etcdpilot does not set passwords in the static pods of kubeadm.",
+            "That needs a temporary etcd in place of a member.",
+            "Sign a client certificate with the CN root with etcd's CA. It logs in as root without a password.",
+        )
     hosts = [word for each in wanted.members for word in ("--from", each.host)]
     moving = Command(
         "migrate --to HOST -f moved.yaml --name {}", f"{wanted.name}-moved", selects=False
