@@ -16,6 +16,7 @@ from etcdpilot.backups.unpacking import BackupInput, unpacked
 from etcdpilot.files.writing import NO_ROOM, no_room
 from etcdpilot.libs.salvage.places import DataPlaces, find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
+from etcdpilot.libs.snapshot.writing import unfinished_path
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
@@ -139,7 +140,7 @@ class KeyList:
     """One JSON object for each key. The file appears only with `keep`."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self._partial = path, path.with_name(f"{path.name}.partial")
+        self._path, self._partial = path, unfinished_path(path)
         self.doubtful: list[bytes] = []  # the first ones
         self._partial.unlink(missing_ok=True)
         handle = os.open(self._partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)

@@ -37,10 +37,16 @@ LEAF_ELEMENT, BRANCH_ELEMENT = struct.Struct("<4I"), struct.Struct("<IIQ")
 CHILDREN = 118  # with the names of records, one more still fits into a page
 
 
+def unfinished_path(path: Path) -> Path:
+    """Where `path` is written first. The next run deletes what a killed one has left there, so no
+    file of the user may have this name: `.partial` alone is how downloads end."""
+    return path.with_name(f"{path.name}.etcdpilot-partial")
+
+
 def write_snapshot(path: Path, buckets: Mapping[bytes, Iterable[Item]]) -> None:
     """Create `path`, completely or not at all. FileExistsError if it exists; ValueError if the keys
     of a bucket do not ascend."""
-    partial = path.with_name(f"{path.name}.partial")
+    partial = unfinished_path(path)
     partial.unlink(missing_ok=True)
     handle = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
