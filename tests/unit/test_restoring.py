@@ -460,6 +460,19 @@ def test_data_with_gaps_is_used_only_if_it_keeps_more_writes_than_exact_data() -
     assert len(list(losses(replace(newer, lost=((10, 19),)), {}))) == 2
 
 
+def test_revisions_that_were_never_acknowledged_do_not_make_up_for_gaps() -> None:
+    sound = Survivor("a", False, 3, 100, replace(SOURCE, revision=90))
+    longer = replace(SOURCE, revision=140)
+    cut_off = Survivor("b", False, 2, 150, longer, is_exact=False, is_committed=False)
+    assert loses_least((sound, replace(cut_off, lost=((10, 19),)))) is sound
+    assert loses_least((replace(sound, is_exact=False), cut_off)).name == "a"
+    assert (
+        loses_least((replace(sound, is_exact=False), replace(cut_off, is_exact=True))).name == "a"
+    )
+    assert loses_least((sound, replace(cut_off, term=3, index=100))) is sound
+    assert loses_least((replace(sound, is_exact=False, lost=((2, 90),)), cut_off)) is cut_off
+
+
 def test_an_unreadable_log_hides_no_write_if_those_of_a_majority_can_be_read() -> None:
     chosen, whole = Survivor("a", False, 2, 9, SOURCE), LogEnd(2, 9, True)
     logs = {"a": whole, "b": whole, "c": LogEnd()}

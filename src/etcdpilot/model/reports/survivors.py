@@ -75,11 +75,22 @@ def has_majority(logs: Mapping[str, LogEnd], voters: Collection[str]) -> bool:
 def loses_least(survivors: Iterable[Survivor]) -> Survivor:
     """Exact data, unless data with gaps has more writes. A member that was down for a month is
     sound, but worse than one that lacks a page."""
-    found = tuple(survivors)
+    everyone = tuple(survivors)
+    found = tuple(x for x in everyone if not any(only_seems_ahead(x, y) for y in everyone))
     exact = tuple(each for each in found if each.is_exact)
     candidates = [most_advanced(exact)] if exact else []
     candidates += (each for each in found if not each.is_exact)
     return max(candidates, key=lambda x: (x.revisions_kept, x.is_exact, x.certain or 0))
+
+
+def only_seems_ahead(one: Survivor, other: Survivor) -> bool:
+    """Whether its higher revision stands for no acknowledged write that `other` lacks. A deposed
+    leader has entries that the next one never had, and a guess can make a revision too many."""
+    if other.lost or one.source.revision <= other.source.revision:
+        return False
+    if (one.term, one.index) == (other.term, other.index):
+        return other.is_exact and not one.is_exact
+    return not one.is_committed and 0 < one.term < other.term
 
 
 def may_be_base(base: Survivor, log: LogEnd) -> bool:
