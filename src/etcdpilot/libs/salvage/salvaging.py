@@ -132,7 +132,8 @@ class SalvageWork:
             revision=state.revision,
             compact_revision=state.scheduled,
             consistent_index=state.index,
-            term=state.term,
+            # Before 3.5, the database does not store it.
+            term=state.term or (wal.term_at(state.index) if wal is not None else 0),
             database_index=self._database_index,
             wal=WalExtent(
                 wal.first, wal.last, wal.term_at(wal.last), wal.committed, wal.is_end_certain
