@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.backups.unpacking import BackupInput, readable
+from etcdpilot.console.salvage import notes_of
 from etcdpilot.workflows.salvaging import SalvageOrder, salvage_to_file
 from tests.fuzzing.data_files import sample
 
@@ -16,3 +18,31 @@ def test_an_input_that_is_named_like_an_unfinished_result_stays(name: str, tmp_p
     salvage_to_file(SalvageOrder(given, tmp_path / "saved.db"))
     assert given.read_bytes() == sample("db")
     assert {each.name for each in tmp_path.iterdir()} == {name, "saved.db"}
+
+
+def member_in(folder: Path) -> Path:
+    for name, place in (("db", "snap/db"), ("wal", f"wal/{0:016x}-{0:016x}.wal")):
+        (file := folder / "member" / place).parent.mkdir(parents=True)
+        file.write_bytes(sample(name))
+    return folder / "member"
+
+
+async def test_a_database_in_its_data_directory_names_the_wal_that_was_left_out(
+    tmp_path: Path,
+) -> None:
+    member = member_in(tmp_path / "data")
+    database = member / "snap" / "db"
+    alone = salvage_to_file(SalvageOrder(database, tmp_path / "alone.db")).result
+    async with readable(BackupInput(database, "db")) as backup:
+        assert backup.notes == alone.notes[-1:] and f" {member} " in backup.notes[0]
+    whole = salvage_to_file(SalvageOrder(member, tmp_path / "whole.db")).result
+    assert whole.revision > alone.revision and not whole.notes
+
+
+def test_a_missing_wal_leads_to_the_option_for_its_place(tmp_path: Path) -> None:
+    member = member_in(tmp_path / "data")
+    elsewhere = (member / "wal").rename(tmp_path / "elsewhere")
+    without = salvage_to_file(SalvageOrder(member, tmp_path / "without.db")).result
+    assert any("--wal-dir" in each for each in notes_of(without))
+    order = SalvageOrder(member, tmp_path / "with.db", wal_dir=elsewhere)
+    assert salvage_to_file(order).result.is_complete

@@ -12,18 +12,16 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.files.writing import NO_ROOM
 from etcdpilot.libs.archives.formats import HEAD, FileFormat, described, format_of
+from etcdpilot.libs.salvage.places import find_places, unread_wal_notes
+from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.units import plural
-
-if TYPE_CHECKING:
-    from etcdpilot.libs.salvage.results import Salvage
 
 ACCEPTED = (
     "Name a snapshot, a copy of member/snap/db or a data directory. It may be packed with gzip, xz, zstd, bzip2, "
@@ -58,7 +56,7 @@ async def readable(given: BackupInput) -> AsyncIterator[BackupInput]:
     restore recognises it. What is missing or unreadable is passed on."""
     async with unpacked(given) as found:
         if not found.path.is_dir():
-            yield found
+            yield replace(found, notes=(*found.notes, *unread_wal_notes(found.path)))
             return
         with private_folder(given.name) as folder:
             yield await with_wal_applied(found, folder / "snapshot.db")
@@ -122,8 +120,6 @@ async def extracted(given: BackupInput, folder: Path) -> BackupInput:
 async def with_wal_applied(directory: BackupInput, out: Path) -> BackupInput:
     """Damage is accepted only if it can be repaired without any loss or doubt."""
     from etcdpilot.libs.archives.extracting import require_room
-    from etcdpilot.libs.salvage.places import find_places
-    from etcdpilot.libs.salvage.results import Unsalvageable
     from etcdpilot.libs.salvage.salvaging import salvage
 
     name = directory.name

@@ -7,7 +7,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.text import clean, marked, printable, wrapped
-from etcdpilot.libs.salvage.results import LostRevisions, Salvage
+from etcdpilot.libs.salvage.results import DamageKind, LostRevisions, Salvage
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.units import plural
 
@@ -111,6 +111,8 @@ def notes_of(result: Salvage) -> Iterator[str]:
             f"The data does not show what etcd did with {plural(result.guessed, 'request')} in the WAL. "
             "Their keys are doubtful, or may be missing."
         )
+    if any(each.kind is DamageKind.WAL_MISSING for each in result.damage):
+        yield "If the member has its WAL in another place (wal-dir), run this again with --wal-dir and another --out."
     yield from result.notes
     if not result.are_values_checked:
         yield UNCHECKED

@@ -14,7 +14,7 @@ from typing import TextIO
 
 from etcdpilot.backups.unpacking import BackupInput, unpacked
 from etcdpilot.files.writing import NO_ROOM, no_room
-from etcdpilot.libs.salvage.places import DataPlaces, find_places
+from etcdpilot.libs.salvage.places import DataPlaces, find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.writing import unfinished_path
 from etcdpilot.libs.values import dataclass
@@ -75,6 +75,8 @@ def salvage_to_file(order: SalvageOrder) -> SalvagedFile:
             is_kept = bool(order.keys or result.doubtful)
             if is_kept:
                 listed.keep()
+        if places.wal is None:
+            result = replace(result, notes=(*result.notes, *unread_wal_notes(order.path)))
     return SalvagedFile(result, order.out, keys if is_kept else None, tuple(listed.doubtful))
 
 

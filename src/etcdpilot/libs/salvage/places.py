@@ -33,3 +33,15 @@ def find_places(path: Path, wal_dir: Path | None = None) -> DataPlaces:
     raise Unsalvageable(
         f"{path} is not a data directory of etcd: it has no member/snap and no member/wal"
     )
+
+
+def unread_wal_notes(file: Path) -> tuple[str, ...]:
+    """etcd's errors name member/snap/db, so users do too. Its last writes are only in the WAL."""
+    member = file.absolute().parent.parent
+    if (file.absolute().parent.name, file.name) != ("snap", "db") or not any(
+        member.glob("wal/*.wal")
+    ):
+        return ()
+    return (
+        f"The WAL beside this database may have newer writes. To apply it, name the directory {member} instead.",
+    )
