@@ -46,3 +46,16 @@ def test_a_missing_wal_leads_to_the_option_for_its_place(tmp_path: Path) -> None
     assert any("--wal-dir" in each for each in notes_of(without))
     order = SalvageOrder(member, tmp_path / "with.db", wal_dir=elsewhere)
     assert salvage_to_file(order).result.is_complete
+
+
+@pytest.mark.parametrize("has_wal", [True, False])
+def test_a_database_that_the_leader_once_sent_hides_no_damage(
+    has_wal: bool, tmp_path: Path
+) -> None:
+    member = member_in(tmp_path / "data")
+    (member / "snap" / f"{11:016x}.snap.db").write_bytes(sample("db"))
+    (database := member / "snap" / "db").write_bytes(bytes(8192) + sample("db")[8192:])
+    if not has_wal:
+        (member / "wal").rename(tmp_path / "elsewhere")
+    result = salvage_to_file(SalvageOrder(member, tmp_path / "saved.db")).result
+    assert result.damage[0].file == str(database) and result.is_complete is has_wal

@@ -73,7 +73,7 @@ class SalvageWork:
         self._base: BaseSnapshot | None = None
         self._damage: list[DataDamage] = []
         self._notes: list[str] = []
-        self._path = newest_database(places)
+        self._path = places.database
         self._database_index = self._start = 0
         self._are_values_checked = self._is_damage_hidden = False
 
@@ -81,6 +81,7 @@ class SalvageWork:
         folder = self._places.wal
         if folder is not None and folder.is_dir() and (wal := WalEntries(folder)).files:
             self._wal = wal
+        self._prefer_received()
         if self._path is not None:
             self._read_database(self._path)
         self._database_index = self._start = self._state.index
@@ -157,6 +158,22 @@ class SalvageWork:
             is_consistent=ending.is_consistent and not self._is_damage_hidden,
             are_values_checked=self._are_values_checked,
         )
+
+    def _prefer_received(self) -> None:
+        """When etcd starts, it replaces its database with a newer one that the leader has sent.
+        Old ones stay there too. If the database does not tell its index, one helps only if the WAL
+        continues it."""
+        places, wal = self._places, self._wal
+        received = max(places.snap.glob("*.snap.db"), default=None) if places.snap else None
+        if received is None or places.database is None or not (index := index_in(received)):
+            return
+        if (own := index_in(places.database)) is not None:
+            self._path = received if index > own else places.database
+        elif not places.database.is_file() or not places.database.stat().st_size:
+            self._path = received
+        elif wal is not None and wal.has_all(index, wal.last):
+            self._report(DamageKind.DATABASE_MISSING, "cannot be opened")
+            self._path = received
 
     def _read_database(self, path: Path) -> None:
         if not os.path.lexists(path) or (not path.stat().st_size and path.is_file()):
@@ -337,17 +354,9 @@ def checksum_fits(path: Path) -> bool:
         return False
 
 
-def newest_database(places: DataPlaces) -> Path | None:
-    """When etcd starts, it replaces its database with a newer one that the leader has sent."""
-    received = sorted(places.snap.glob("*.snap.db")) if places.snap else []
-    if not received or places.database is None:
-        return places.database
-    return received[-1] if index_in(received[-1]) > index_in(places.database) else places.database
-
-
-def index_in(path: Path) -> int:
+def index_in(path: Path) -> int | None:
     try:
         with BoltFile.open(path) as database:
             return read_progress(database).consistent_index
     except (Corrupt, OSError):
-        return 0
+        return None
