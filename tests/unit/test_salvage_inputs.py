@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.backups.unpacking import BackupInput, readable
+from etcdpilot.backups.unpacking import UNCHECKED_VALUES, BackupInput, readable
 from etcdpilot.console.salvage import notes_of
+from etcdpilot.libs.wal.frames import ENTRY, intact_records
 from etcdpilot.workflows.salvaging import SalvageOrder, salvage_to_file
 from tests.fuzzing.data_files import sample
 
@@ -59,3 +60,15 @@ def test_a_database_that_the_leader_once_sent_hides_no_damage(
         (member / "wal").rename(tmp_path / "elsewhere")
     result = salvage_to_file(SalvageOrder(member, tmp_path / "saved.db")).result
     assert result.damage[0].file == str(database) and result.is_complete is has_wal
+
+
+async def test_a_data_directory_says_if_nothing_has_confirmed_its_values(tmp_path: Path) -> None:
+    """The snapshot that is made of it has a checksum, which proves nothing about them."""
+    member = member_in(tmp_path / "data")
+    async with readable(BackupInput(member, "data")) as backup:
+        assert UNCHECKED_VALUES not in backup.notes
+    log = bytearray(sample("wal"))
+    log[next(end for end, kind, _, _ in intact_records(sample("wal")) if kind == ENTRY) - 20] ^= 1
+    next(member.glob("wal/*")).write_bytes(log)
+    async with readable(BackupInput(member, "data")) as backup:
+        assert UNCHECKED_VALUES in backup.notes

@@ -27,6 +27,7 @@ ACCEPTED = (
     "Name a snapshot, a copy of member/snap/db or a data directory. It may be packed with gzip, xz, zstd, bzip2, "
     "zip or tar."
 )
+UNCHECKED_VALUES = "A data directory has no checksum. Damage inside a value cannot be seen."
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +148,7 @@ async def with_wal_applied(directory: BackupInput, out: Path) -> BackupInput:
         f"The WAL of this data directory was applied to a copy of its database ({applied}).",
         *([f"Damage was repaired in the copy, without loss: {damage}."] if damage else []),
         *result.notes,
+        *([] if result.are_values_checked else [UNCHECKED_VALUES]),
     )
     return replace(directory, path=out, notes=notes, is_temporary=True)
 
