@@ -295,7 +295,8 @@ def require_login(readings: Sequence[MemberReading], asked: AdoptionOptions) -> 
 async def require_all_that_work(
     found: FoundIdentity, hosts: Hosts, trust: TlsCredentials | None, asked: AdoptionOptions
 ) -> None:
-    """A member that answers is not missing. The user has only left its host out."""
+    """A member that answers is not missing. The user has only left its host out. One that has
+    formed another cluster may still have its ID, which follows from its peer URL."""
     unnamed = [each for each in found.members if each.reading is None and not each.why]
     if not unnamed:
         return
@@ -305,7 +306,11 @@ async def require_all_that_work(
         each.member
         for each in unnamed
         if isinstance(status := observed.status(spelled(each.member.login)), LoginRefused)
-        or (isinstance(status, Known) and status.value.member_id == each.entry.id)
+        or (
+            isinstance(status, Known)
+            and status.value.member_id == each.entry.id
+            and as_hex(status.value.cluster_id) == found.cluster_id
+        )
     ]
     if answering:
         names = listed(tuple(f"{quoted(x.name)} ({x.peer_urls[0]})" for x in answering))

@@ -97,9 +97,20 @@ async def views_of(
     views = await answers_of(known, cluster_id, state, hosts)
     if not views and await borrow_certificate(known, state, hosts):
         views = await answers_of(known, cluster_id, state, hosts)
-    if views or not is_change or begun(state):
+    if begun(state):
         return views
-    stored = await asyncio.gather(*(view_in_data(x, cluster_id, hosts) for x in known.names))
+    if [len(each.entries) for each in views if each.is_agreed] == [1]:
+        # It may be a first node that has begun again without its data.
+        heard = {each.member for each in views}
+        unheard = (name for name in known.names if name in voters and name not in heard)
+        return [*views, *await views_in_data(unheard, cluster_id, hosts)]
+    return views if views or not is_change else await views_in_data(known.names, cluster_id, hosts)
+
+
+async def views_in_data(
+    names: Iterable[str], cluster_id: str, hosts: ClusterHosts
+) -> list[MemberView]:
+    stored = await asyncio.gather(*(view_in_data(x, cluster_id, hosts) for x in names))
     return [each for each in stored if each]
 
 
@@ -166,7 +177,11 @@ def listed_by(views: Iterable[MemberView]) -> list[MemberEntry]:
     own removal is not heard."""
     views = sorted((each for each in views if each.entries), key=lambda each: each.index)
     newest = {entry.name for view in views[-1:] for entry in view.entries}
-    counting = [x for x in views if x.is_agreed] or [x for x in views if x.member in newest]
+    agreed = [each for each in views if each.is_agreed]
+    # A single member always has a leader. One that it has removed cannot be ahead of it.
+    beyond = agreed[0].index if [len(each.entries) for each in agreed] == [1] else None
+    ahead = [each for each in views if beyond is not None and each.index > beyond]
+    counting = [*agreed, *ahead] or [x for x in views if x.member in newest]
     entries = (
         entry
         for view in counting

@@ -99,6 +99,7 @@ def identify(
     the cluster file, so the result has them all, also those of hosts that were not read."""
     require_one_cluster(readings)
     require_no_copies(readings)
+    require_no_split(readings, live)
     cluster = next((each.cluster_id for each in readings if each.cluster_id), "")
     entries, doubt = tuple(live) or stored_list(readings), ""
     if not (cluster and entries):
@@ -160,21 +161,34 @@ def require_no_copies(readings: Sequence[MemberReading]) -> None:
             )
 
 
+def require_no_split(readings: Sequence[MemberReading], live: Sequence[MemberEntry]) -> None:
+    """A member may have missed changes, but never that it is not alone any more. The cluster ID
+    stays the same with --force-new-cluster, and if the member that began the cluster begins again
+    without its data. That it answers says nothing then: it has a quorum by itself."""
+    listing = [each for each in readings if each.status or each.data.stored]
+    alone = [
+        each
+        for each in listing
+        if [as_hex(x.id) for x in each.data.stored or live] == [each.member_id]
+    ]
+    if not alone or len(listing) == 1:
+        return
+    others = [each for each in readings if each is not alone[0]]
+    raise Refused(
+        f"The data on {alone[0].host} has no other member, but there is more data on {hosts_of(others)}.",
+        why="The others were removed, or it was started with --force-new-cluster, or without its data. Since then, "
+        f"both sides may have accepted writes: {summary(alone[:1])}; {summary(others)}.",
+        remedy=Remedy(
+            "Stop etcd on the side that does not have your data. Then name only the other side:",
+            adopt_only(others),
+            adopt_only(alone[:1]),
+        ),
+    )
+
+
 def stored_list(readings: Sequence[MemberReading]) -> tuple[MemberEntry, ...]:
-    """That of the most advanced data. The others may have missed changes, but a member never misses
-    that it is not alone any more: it was started with --force-new-cluster, which keeps the ID."""
+    """That of the most advanced data. The others may have missed changes."""
     listing = [each for each in readings if each.data.stored]
-    alone = [x for x in listing if [as_hex(y.id) for y in x.data.stored] == [x.member_id]]
-    if alone and len(listing) > 1:
-        others = [each for each in readings if each is not alone[0]]
-        raise Refused(
-            f"The data on {alone[0].host} has no other member, but there is more data on {hosts_of(others)}.",
-            why="The others were removed, or it was started with --force-new-cluster. Since then, both sides may "
-            f"have accepted writes: {summary(alone[:1])}; {summary(others)}.",
-            remedy=Remedy(
-                "Name only the side that has your data:", adopt_only(alone[:1]), adopt_only(others)
-            ),
-        )
     return max(listing, key=lambda each: each.index).data.stored if listing else ()
 
 
