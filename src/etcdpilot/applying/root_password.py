@@ -14,6 +14,7 @@ from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, StalePlanError
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
 from etcdpilot.model.spec.users import ROOT, operator_user
 from etcdpilot.model.state.observation import Process
@@ -80,7 +81,7 @@ async def set_through_stand_in(name: str, password: str, context: StepContext) -
     process = (await driver.inspect()).process
     if process is None:
         raise StalePlanError(f"{name} has stopped meanwhile.", remedy="Run the same command again.")
-    stand_in, credentials = with_own_ca(process, context.clock.now())
+    stand_in, credentials = with_own_ca(process, context.wanted.version, context.clock.now())
     endpoint = replace(context.connection.endpoints[name], secure=True, name=NAME)
     seconds = context.wanted.abilities.start_seconds + await time_for_data(context, name)
     async with driver.standing_in(stand_in):
@@ -101,13 +102,15 @@ async def set_through_stand_in(name: str, password: str, context: StepContext) -
             await context.clock.sleep(AGAIN_SECONDS)
 
 
-def with_own_ca(process: Process, now: datetime) -> tuple[StandIn, TlsCredentials]:
+def with_own_ca(
+    process: Process, release: Version | None, now: datetime
+) -> tuple[StandIn, TlsCredentials]:
     """The key of the CA is forgotten at once, and that of root stays in this process."""
     begin, lifetime = now - CLOCK_ERROR, 2 * CLOCK_ERROR
     ca = make_authority(AuthoritySpec(NAME, "etcdpilot stand-in", lifetime=lifetime), begin)
     server = issue(ca, CertificateSpec(NAME, Purpose.SERVER, NAME, dns_names=(NAME,)), begin)
     root = issue(ca, CertificateSpec(NAME, Purpose.CLIENT, ROOT), begin)
-    options, trusted = stand_in_options(running_options(process)), ca.certificate_pem
+    options, trusted = stand_in_options(running_options(process), release), ca.certificate_pem
     return (
         StandIn(process, options, trusted, server.certificate_pem, server.key_pem),
         TlsCredentials(trusted, root.certificate_pem, root.key_pem),

@@ -60,7 +60,7 @@ class OneStart:
 
     def path(self, option: str) -> Word:
         path = self.options.get(option) and posixpath.join(self.directory, self.options[option])
-        return path if path and path.startswith("/") else Placeholder(option.upper())
+        return path.rstrip("/") if path and path.startswith("/") else Placeholder(option.upper())
 
     @property
     def folders(self) -> list[Word]:
@@ -93,7 +93,10 @@ class OneStart:
 
     def around(self, *commands: Command) -> Remedy:
         """The files that root's etcd creates must get the owner of the others."""
-        owners = (Command.shell("chown -R --reference {} {}", x, x) for x in self.folders)
+        owners = (
+            Command.shell("chown -R --reference {} {}", x, x)
+            for x in map(behind_link, self.folders)
+        )
         steps = Remedy(self.manager.stop, *commands, *owners, self.manager.resume)
         unknown = any(each.placeholders for each in steps.commands)
         return Remedy(
@@ -107,6 +110,11 @@ class OneStart:
         )
 
 
+def behind_link(folder: Word) -> Word:
+    """Without the slash, cp and chown would take only a symbolic link, and not its directory."""
+    return f"{folder}/" if isinstance(folder, str) else folder
+
+
 def client_urls(member: InstalledMember) -> tuple[str, ...]:
     """A member that refuses the login does not tell its name."""
     return member.urls("advertise-client-urls") + member.urls("listen-client-urls")
@@ -117,7 +125,11 @@ def alone_again(member: MemberEvidence, evidence: ClusterEvidence, *, is_saved: 
     use."""
     start = OneStart.of(member, evidence)
     copies = (
-        Command.shell("cp -a {} {}", x, f"{x}.copy" if isinstance(x, str) else Placeholder("COPY"))
+        Command.shell(
+            "cp -a {} {}",
+            behind_link(x),
+            f"{x}.copy" if isinstance(x, str) else Placeholder("COPY"),
+        )
         for x in (() if is_saved else start.folders)
     )
     once = Command.shell("timeout {} {} --force-new-cluster", SECONDS, start.etcd)

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from etcdpilot.model.etcd.etcd_options import option
+from etcdpilot.model.etcd.etcd_options import available, option
+from etcdpilot.model.etcd.versions import Version
 
 # In a private directory, which takes the place of PLACE.
 PLACE = "@PLACE@"
@@ -22,13 +23,14 @@ OF_CLIENTS = frozenset(
 NOT_REPEATED = ("client-", "log-out", "enable-log-rotation", "discovery", "force-new-cluster")
 
 
-def stand_in_options(running: Mapping[str, str]) -> dict[str, str]:
-    """`running`: those of the member. Its environment may have variables that are no options, which
-    etcd ignores there, but would refuse as flags."""
+def stand_in_options(running: Mapping[str, str], release: Version | None) -> dict[str, str]:
+    """`running`: those of the member. Its environment or its configuration file may have names that
+    are no options of its release. etcd ignores them there, but would refuse them as flags."""
     kept = {
         name: value
         for name, value in running.items()
-        if option(name) and value and name not in OF_CLIENTS and not name.startswith(NOT_REPEATED)
+        if (available(name, release) if release else option(name))
+        if value and name not in OF_CLIENTS and not name.startswith(NOT_REPEATED)
     }
     urls = running.get("listen-client-urls", "http://localhost:2379").split(",")
     addresses = (url.partition("://")[2] for url in urls if url.strip().startswith("http"))
