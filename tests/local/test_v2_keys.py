@@ -117,6 +117,18 @@ def test_after_a_restore_the_printed_commands_bring_the_v2_keys_back(cluster: Cl
     assert v2_value(url, "/newer") == "than the backup"
 
 
+def test_a_restore_that_was_interrupted_before_the_export_still_keeps_the_v2_keys(cluster: Cluster):
+    cluster.run("backup", "save", "a.db")
+    obstacle = cluster.state / "backups"
+    obstacle.write_text("not a directory")
+    assert "backups" in cluster.run("restore", "a.db", "--yes", code=None).err
+    obstacle.unlink()
+    put_v2(url_of(cluster), "/newer", "than the first run")
+    cluster.run("restore", "a.db", "--yes")
+    kept = [keys_in(each.read_text()) for each in obstacle.glob("v2-keys-before-*.jsonl")]
+    assert kept == [KEYS | {"/newer": "than the first run"}]
+
+
 def test_the_v2_store_is_deleted_only_on_request_and_only_with_a_copy(cluster: Cluster):
     url, text = url_of(cluster), cluster.file.read_text()
     advice = upgrade(cluster, code=3)

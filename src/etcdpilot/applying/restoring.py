@@ -79,8 +79,6 @@ async def prepare(step: PrepareData, context: StepContext) -> None:
     restore = record(context)
     async with as_its_tool_needs_it(restore, context) as given:
         await gather_all(*(prepare_on(name, given, restore.mark, context) for name in step.members))
-    if context.wanted.serves_v2 and context.recorded.formed:
-        await keep_v2_keys(restore, context)
 
 
 @asynccontextmanager
@@ -113,6 +111,8 @@ async def prepare_on(name: str, restore: Restore, mark: str, context: StepContex
 
 async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: StepContext) -> None:
     """Stop the old members for good, the leader last, then replace the recorded identity."""
+    if step.stopping and context.wanted.serves_v2 and context.recorded.formed:
+        await keep_v2_keys(record(context), context)
     restore = record(context)
     await require_no_quorum(restore, context)
     left_out = set(restore.lost) - set(step.stopping)

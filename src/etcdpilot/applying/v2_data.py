@@ -17,7 +17,7 @@ from etcdpilot.model.sentences import quoted
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.model.steps.release_steps import DropV2Store
 from etcdpilot.observing.clock import Clock
-from etcdpilot.state.restores import note_restore
+from etcdpilot.state.restores import has_switched, note_restore
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -70,6 +70,8 @@ async def keep_v2_keys(restore: Restore, context: StepContext) -> None:
     """The restored cluster has none. They can be read only while a member serves clients."""
     from etcdpilot.backups.v2_keys import export_v2
 
+    if has_switched(context.state, restore):  # a lost member that is back has older ones
+        return
     export = await export_v2(context.connection, context.wanted, context.hosts)
     if export.copy is not None and export.copy.keys:
         file = (context.state.backups / f"v2-keys-before-{restore.cluster_id}.jsonl").absolute()

@@ -175,8 +175,8 @@ def settle(
             return replace(before, source=moved)
     token = f"{context.wanted.name}-{secrets.token_hex(16)}"
     cluster, ids = identity_of(members, token)
-    kept = before.kept if before is not None else ()
-    return Restore(options.verb, source, token, cluster, ids, source.bump, lost, kept=kept)
+    new = Restore(options.verb, source, token, cluster, ids, source.bump, lost)
+    return replace(new, kept=before.kept, v2_before=before.v2_before) if before else new
 
 
 def staying(wanted: ClusterSpec, lost: tuple[str, ...]) -> tuple[Restored, ...]:
