@@ -40,7 +40,7 @@ from etcdpilot.platforms.member_files import all_files
 from etcdpilot.rendering.consumers import ConsumerAccess
 from etcdpilot.rendering.kubeadm_config import external_etcd, with_external_etcd
 from etcdpilot.rendering.manifests import image_release
-from etcdpilot.workflows.following import MemberView, described, listed_by
+from etcdpilot.workflows.following import KnownPeers, described, listed_by
 from etcdpilot.workflows.kubeadm_config import kubeadm_findings
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
@@ -234,21 +234,21 @@ def names_in(*views):
 
 
 def test_the_list_of_a_member_without_a_leader_counts_only_if_no_other_has_one():
-    stale = MemberView((entry(1), entry(2), entry(3)), None, index=1, member="n2")
+    stale = KnownPeers((entry(1), entry(2), entry(3)), None, index=1, member="n2")
     present = (entry(1), entry(2), entry(4), entry(5, started=False), entry(6, learner=True))
-    assert names_in(stale, MemberView(present, None, is_agreed=True)) == ["n1", "n2", "n4"]
-    assert names_in(stale, MemberView(present, None, member="n1")) == ["n1", "n2", "n3", "n4"]
+    assert names_in(stale, KnownPeers(present, None, is_agreed=True)) == ["n1", "n2", "n4"]
+    assert names_in(stale, KnownPeers(present, None, member="n1")) == ["n1", "n2", "n3", "n4"]
 
 
 def test_a_member_that_has_missed_its_removal_does_not_become_one_again():
-    removed = MemberView((entry(1), entry(2), entry(3)), None, index=5, member="n3")
-    newer = MemberView((entry(1), entry(2)), None, index=9, member="n1")
+    removed = KnownPeers((entry(1), entry(2), entry(3)), None, index=5, member="n3")
+    newer = KnownPeers((entry(1), entry(2)), None, index=9, member="n1")
     assert names_in(removed, newer) == ["n1", "n2"]
 
 
 def test_a_first_node_that_forms_a_cluster_of_its_own_does_not_hide_the_others():
-    alone = MemberView((entry(1),), None, is_agreed=True, index=9)
-    others = MemberView((entry(1), entry(2), entry(3)), None, is_agreed=True)
+    alone = KnownPeers((entry(1),), None, is_agreed=True, index=9)
+    others = KnownPeers((entry(1), entry(2), entry(3)), None, is_agreed=True)
     assert names_in(alone, others) == ["n1", "n2", "n3"]
 
 

@@ -32,7 +32,7 @@ from etcdpilot.workflows.machines import document_of, machines_in
 
 
 @dataclass(frozen=True, slots=True)
-class MemberView:
+class KnownPeers:
     """What one member says of its cluster. `is_agreed`: it follows a leader."""
 
     entries: tuple[MemberEntry, ...]
@@ -85,7 +85,7 @@ def is_newly_adopted(wanted: ClusterSpec, state: StateFolder) -> bool:
 
 async def views_of(
     known: ClusterSpec, identity: Identity, state: StateFolder, hosts: ClusterHosts
-) -> list[MemberView]:
+) -> list[KnownPeers]:
     """Of the members that answer. If none does, a command that changes the cluster reads their
     data: it must not overlook a node that has joined since the last one."""
     cluster_id, voters = identity.cluster_id, dict(identity.member_ids)
@@ -109,12 +109,12 @@ async def views_of(
 
 async def views_in_data(
     names: Iterable[str], cluster_id: str, hosts: ClusterHosts
-) -> list[MemberView]:
+) -> list[KnownPeers]:
     stored = await asyncio.gather(*(view_in_data(x, cluster_id, hosts) for x in names))
     return [each for each in stored if each]
 
 
-async def view_in_data(name: str, cluster_id: str, hosts: ClusterHosts) -> MemberView | None:
+async def view_in_data(name: str, cluster_id: str, hosts: ClusterHosts) -> KnownPeers | None:
     """None if its host cannot be reached, or has no data of this cluster."""
     from etcdpilot.drivers.choosing import driver_of
     from etcdpilot.observing.failed_starts import examine
@@ -129,7 +129,7 @@ async def view_in_data(name: str, cluster_id: str, hosts: ClusterHosts) -> Membe
         return None
     report = data.value if isinstance(data, Known) else DataReport()
     release, index = host.node.release if host.node else None, max(report.applied, report.logged)
-    return MemberView(report.stored, release, index=index, member=name)
+    return KnownPeers(report.stored, release, index=index, member=name)
 
 
 async def borrow_certificate(known: ClusterSpec, state: StateFolder, hosts: ClusterHosts) -> bool:
@@ -146,7 +146,7 @@ async def borrow_certificate(known: ClusterSpec, state: StateFolder, hosts: Clus
 
 async def answers_of(
     known: ClusterSpec, cluster_id: str, state: StateFolder, hosts: ClusterHosts
-) -> list[MemberView]:
+) -> list[KnownPeers]:
     connection = open_connection(known, state, hosts.tunnels)
     try:
         asked = (view_of(name, cluster_id, connection) for name in await connection.listening())
@@ -156,7 +156,7 @@ async def answers_of(
     return views
 
 
-async def view_of(name: str, cluster_id: str, connection: ClusterConnection) -> MemberView | None:
+async def view_of(name: str, cluster_id: str, connection: ClusterConnection) -> KnownPeers | None:
     """None unless it answers as a member of this cluster."""
     member = connection.client().at(connection.endpoints[name])
     within = time_to_answer(connection, 3 * ANSWER_SECONDS)
@@ -168,10 +168,10 @@ async def view_of(name: str, cluster_id: str, connection: ClusterConnection) -> 
     except ClusterFailed:
         return None
     release = Version.parse(status.version)
-    return MemberView(found.members, release, bool(status.leader), status.raft_index, name)
+    return KnownPeers(found.members, release, bool(status.leader), status.raft_index, name)
 
 
-def listed_by(views: Iterable[MemberView]) -> list[MemberEntry]:
+def listed_by(views: Iterable[KnownPeers]) -> list[MemberEntry]:
     """The voters that have started once. If lists differ, all of them count: a first node that has
     lost its data forms a cluster of its own, with the same ID. Only a member that has missed its
     own removal is not heard."""
