@@ -33,8 +33,12 @@ from etcdpilot.platforms.member_files import all_files
 
 def start_plan(inputs: PlanningInput) -> Plan:
     """The steps that start every stopped member that has its data and whose host can be reached;
-    none if all run."""
+    none if all run. Then the control planes of kubeadm that `down` has stopped."""
     steps = tuple(starting_steps(inputs))
+    if inputs.wanted.abilities.follows_manager:
+        from etcdpilot.planning.commands.kubeadm import control_plane_steps
+
+        steps = (*steps, *control_plane_steps(inputs, steps))
     if not steps:
         return plan_of(inputs, warnings=lost_warnings(inputs), without=NOTHING_TO_DO)
     refusals = (
