@@ -17,7 +17,7 @@ from etcdpilot.model.state.found import FoundMember
 from etcdpilot.observing.found_members import question_of
 from etcdpilot.planning.commands.adoption import MemberReading, identify
 from etcdpilot.workflows import adopting, following
-from etcdpilot.workflows.following import MemberView, listed_by
+from etcdpilot.workflows.following import KnownPeers, listed_by
 from tests.unit.test_kubeadm import FILE, entry
 
 ALL = (entry(1), entry(2), entry(3))
@@ -81,7 +81,7 @@ async def test_adopt_does_not_ask_for_the_host_of_a_member_that_has_formed_anoth
 
 @pytest.mark.parametrize(("index", "names"), [(900, ["n1", "n2", "n3"]), (3, ["n1"])])
 async def test_stopped_nodes_stay_members_unless_they_were_removed(monkeypatch, index, names):
-    alone = MemberView(ALL[:1], None, is_agreed=True, index=4, member="n1")
+    alone = KnownPeers(ALL[:1], None, is_agreed=True, index=4, member="n1")
 
     async def answers_of(*_):
         return [alone]
