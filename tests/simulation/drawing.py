@@ -85,7 +85,22 @@ def draw(seed):
         if chance.random() < 0.7:
             actions += occasion(name, variant, chance)
         actions.append(draw_command(name, chance))
+    if variant.origin == "adopted" and not variant.auth:
+        actions[:0] = before_adoption(random.Random(-seed - 1))
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
+
+
+def before_adoption(chance):
+    """Half of the clusters that were built by hand are broken when `adopt` first sees them."""
+    if chance.random() < 0.5:
+        return []
+    faults = [
+        Action(chance.choice(("stop", "stop", "wipe", "lose", "lose")), chance.randrange(PICKS))
+        for _ in range(chance.randint(1, 3))
+    ]
+    expiry = [Action("wait", DAYS.index(400))] if chance.random() < 0.3 else []
+    then = chance.choice(("", "advice", "advice"))
+    return [*faults, *expiry, Action("adopt", chance.randrange(PICKS), then=then)]
 
 
 def occasion(command, variant, chance):

@@ -5,6 +5,7 @@ from collections import Counter
 from dataclasses import dataclass
 
 from tests.simulation import actions, advice
+from tests.simulation.adopting import adopt_broken
 from tests.simulation.commands import CHANGING, LOOKING
 from tests.simulation.drawing import simpler
 from tests.simulation.editing import edit_as_advised
@@ -52,6 +53,12 @@ def live(site, sequence):
 
 
 def act(user, action):
+    if action.name == "adopt":
+        is_adopted = user.site.variant.origin == "adopted"  # a simpler sequence may not be
+        if is_adopted and (result := adopt_broken(user, action.pick)) and action.then:
+            for words in followable(user, result)[:1]:
+                user.type_literally((*words, *user.site.selection))
+        return
     command = actions.prepare(user, action)
     user.check_promises()
     if command is None:

@@ -142,7 +142,6 @@ def test_with_the_ca_key_etcdpilot_issues_certificates() -> None:
     [
         ({"auto-tls": "true"}, "creates its own certificates"),
         ({"cert-file": "/a.pem"}, "CA of its server certificate was not found"),
-        ({"wal-dir": "/fast/wal"}, "write-ahead log"),
     ],
 )
 def test_a_member_that_cannot_be_managed_is_refused_with_the_reason(

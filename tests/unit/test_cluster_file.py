@@ -616,7 +616,7 @@ class TestOptions:
             ("3.5.30", "heartbeat-interval: fast", "write a time"),
             ("3.5.30", "initial-cluster: a=b", "use members"),
             ("3.5.30", "force-new-cluster: true", "removes all other members"),
-            ("3.5.30", "wal-dir: /srv/wal", "one directory"),
+            ("3.5.30", "wal-dir: /srv/wal", "hosts.paths.wal"),
         ],
     )
     def test_an_option_that_the_release_lacks_is_refused_with_its_replacement(

@@ -63,7 +63,7 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
         written["etcd"]["source"] = {"directory": cluster.etcd_dir}
     files: list[dict[str, str]] = [{} for _ in members]
     if any(member.is_encrypted for member in members):
-        if cluster.ca_key:
+        if cluster.ca_key or cluster.ca_key_lost:
             written["tls"] = {"authorities": "single", "clients-may-be-peers": True}
         else:
             same, files = split([files_of(member) for member in members])
@@ -89,18 +89,23 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
 def adopted_section(cluster: AdoptedCluster) -> dict[str, Any]:
     section = {
         "cluster-id": cluster.cluster_id,
+        "member-ids": dict(cluster.member_ids),
         "ca-key-file" if cluster.ca_key_here else "ca-key": cluster.ca_key,
+        "ca-key-lost": cluster.ca_key_lost,
+        "user": cluster.user,
     }
     return {key: value for key, value in section.items() if value}
 
 
 def only_for_these(shared: Mapping[str, str]) -> dict[str, str]:
-    """What members that join later do not need: to run as root, and data in somebody's home
-    directory, which etcd's own user cannot reach."""
+    """What members that join later do not need: to run as root, data in somebody's home
+    directory, which etcd's own user cannot reach, and a WAL on a disk that they may not have."""
     return {
         key: value
         for key, value in shared.items()
-        if (key, value) == ("service.user", "root") or value.startswith(("/root/", "/home/"))
+        if (key, value) == ("service.user", "root")
+        or key == "paths.wal"
+        or value.startswith(("/root/", "/home/"))
     }
 
 
@@ -128,7 +133,8 @@ def options_of(member: FoundMember, version: str) -> dict[str, str]:
 def place_of(member: FoundMember) -> dict[str, str]:
     """Settings of `hosts`, by section and key."""
     unit = member.unit or "etcd"  # one that was started by hand becomes a service
-    return {"paths.data": member.data, "service.unit": unit, "service.user": member.user}
+    paths = {"paths.data": member.data, **({"paths.wal": member.wal} if member.wal else {})}
+    return {**paths, "service.unit": unit, "service.user": member.user}
 
 
 def nested(settings: Mapping[str, str]) -> dict[str, dict[str, str]]:
@@ -206,7 +212,6 @@ def require_manageable(member: FoundMember) -> None:
             )
 
 
-MOVE = "Move the cluster to other hosts, or change this option first."
 HINDRANCES: tuple[tuple[Callable[[FoundMember], bool], str, str], ...] = (
     (
         lambda member: (
@@ -219,10 +224,5 @@ HINDRANCES: tuple[tuple[Callable[[FoundMember], bool], str, str], ...] = (
         lambda member: "cert-file" in member.options and not member.authority,
         "The CA of its server certificate was not found, so etcdpilot cannot check that certificate.",
         "Copy the CA certificate to ca.pem, in the directory of its cert-file.",
-    ),
-    (
-        lambda member: bool(member.wal),
-        "Its write-ahead log is in another directory than its data (wal-dir).",
-        MOVE,
     ),
 )

@@ -260,12 +260,15 @@ def check_service(file: schema.ClusterFile, document: Document, report: Report) 
 
 def check_adopted(file: schema.ClusterFile, document: Document, report: Report) -> None:
     if file.adopted is None:
+        if file.tls and file.tls.client_certificates is False:
+            only = "can only be false for a cluster that was adopted; remove it"
+            report.error(("tls", "client-certificates"), only)
         return
     tls = document["tls"]
     issued_here = tls["mode"] != "off" and not (tls["installed"] or tls["given"] or tls["signer"])
     if document["kind"] not in ("ssh", "kubeadm"):
         report.error(("adopted",), "can only be used for members on hosts")
-    elif issued_here and not document["adopted"]["ca_key"]:
+    elif issued_here and not (document["adopted"]["ca_key"] or file.adopted.ca_key_lost):
         missing = "is missing, but needed to issue certificates; write it, or set tls.certificates to installed"
         report.error(("adopted", "ca-key"), missing)
 

@@ -16,6 +16,7 @@ from etcdpilot.clusterfile.kubeadm import with_kubeadm_defaults
 from etcdpilot.clusterfile.logins import absolute_path as absolute_path
 from etcdpilot.clusterfile.logins import fill_ssh
 from etcdpilot.clusterfile.upkeep import fill_upkeep
+from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.model.addresses import bracketed, is_address
 from etcdpilot.model.spec.cluster import UNREAD_ADDRESS
 from etcdpilot.model.spec.given import requested_files
@@ -44,7 +45,7 @@ def fill(file: schema.ClusterFile, folder: str) -> Document:
         "timers": etcd.timers or ("loopback" if kind == "local" else "default"),
         "backup": fill_backup(file.backup, folder) if file.backup else None,
         "upkeep": fill_upkeep(file.upkeep, folder) if file.upkeep else None,
-        "adopted": fill_adopted(file.adopted, folder) if file.adopted else None,
+        "adopted": fill_adopted(file.adopted, file.tls, folder) if file.adopted else None,
         "consumers": fill_consumers(
             file.consumers or (), hosts.ssh, folder, with_users=file.auth is not None
         ),
@@ -61,12 +62,17 @@ def fill(file: schema.ClusterFile, folder: str) -> Document:
     return document
 
 
-def fill_adopted(adopted: schema.AdoptedSection, folder: str) -> Document:
+def fill_adopted(
+    adopted: schema.AdoptedSection, tls: schema.TlsSection | None, folder: str
+) -> Document:
     here = adopted.ca_key_file
     return {
         "cluster_id": adopted.cluster_id,
         "ca_key": absolute_path(folder, here) if here else adopted.ca_key or "",
         "ca_key_here": here is not None,
+        "member_ids": [[name, plain_hex(x)] for name, x in (adopted.member_ids or {}).items()],
+        "user": adopted.user or "",
+        "client_certificates": tls is None or tls.client_certificates is not False,
     }
 
 
@@ -316,6 +322,7 @@ def fill_paths(
         "data": own.data
         or shared.data
         or (f"{member_folder}/data" if member_folder else "/var/lib/etcd"),
+        "wal": own.wal or shared.wal or "",
         "bin": own.bin or shared.bin or (f"{home}/bin" if home else "/usr/local/bin"),
         "tls": (tls.directory if tls else None) or f"{config}/tls",
         "env_file": env_file or f"{config}/etcd.env",

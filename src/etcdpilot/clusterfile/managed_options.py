@@ -9,7 +9,7 @@ from __future__ import annotations
 OWNED_OPTIONS = {
     "name": "members[].name",
     "data-dir": "hosts.paths.data",
-    "wal-dir": "",
+    "wal-dir": "hosts.paths.wal",
     "config-file": "",
     "force-new-cluster": "",
     "listen-peer-urls": "members[].listen-peer-urls",
@@ -42,7 +42,6 @@ OWNED_OPTIONS = {
 }
 
 WHY_NOT = {
-    "wal-dir": "etcdpilot checks, renames and restores the data of a member as one directory",
     "config-file": "etcd ignores unknown keys in that file without a warning; write the options here",
     "force-new-cluster": "it removes all other members at every start",
     "initial-cluster-state": "etcdpilot sets it: new for the first start, existing afterwards",

@@ -51,6 +51,15 @@ def check_paths(path: Path, member: Document, local: bool, report: Report) -> No
                 (*path, "paths", "data"),
                 f"{value} ({paths[key]}) lies inside the data directory {data}",
             )
+    if wal := paths["wal"]:
+        inside = [key for key in (*others, "data") if f"{paths[key]}/".startswith(f"{wal}/")]
+        if local:
+            report.error((*path, "paths", "wal"), "is only for hosts over SSH; remove it")
+        elif inside or f"{wal}/".startswith(f"{data}/member/"):
+            report.error(
+                (*path, "paths", "wal"),
+                f"{wal} must be a directory of its own, because etcd replaces it; choose another one",
+            )
     if data.startswith(TEMPORARY_DIRECTORIES) and not local:
         report.warn(
             (*path, "paths", "data"),

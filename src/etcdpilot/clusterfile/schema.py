@@ -60,6 +60,10 @@ class PathsSection(Section):
 
     config: OwnDirectory | None = optional("Configuration.", "/etc/etcd")
     data: OwnDirectory | None = optional("Data directory.", "/var/lib/etcd")
+    wal: OwnDirectory | None = optional(
+        "Directory of the WAL (etcd's wal-dir), if it is not in the data directory. etcd must be able to write to "
+        "the directory above. It cannot be changed for a member that exists."
+    )
     bin: RemotePath | None = optional("Links to etcd, etcdctl and etcdutl.", "/usr/local/bin")
 
 
@@ -269,6 +273,9 @@ class TlsSection(Section):
         "somebody else installs and renews the certificates on the hosts; only for a cluster that was adopted.",
         "own",
     )
+    client_certificates: Flag | None = optional(
+        "false: clients need no certificate; only for a cluster that was adopted.", True
+    )
     given: GivenSection | None = None
     signer: SignerSection | None = None
     authority_passphrase: Flag | None = optional(
@@ -423,6 +430,16 @@ class AdoptedSection(Section):
         "the state directory."
     )
     ca_key_file: LocalPath | None = optional("The same key, if it is a file on this machine.")
+    ca_key_lost: Flag | None = optional(
+        "Nobody has that key, so `pki rescue --new-ca` must create a new authority."
+    )
+    member_ids: dict[Name, MemberId] | None = optional(
+        "The IDs of its voters, by name. They are needed if no member answers before the first change."
+    )
+    user: Word | None = optional(
+        "etcd user with the role root, as whom etcdpilot logs in with a password. The first change reads the "
+        "password from $ETCDPILOT_PASSWORD, and keeps it in the state directory."
+    )
 
 
 class ClusterFile(Section):

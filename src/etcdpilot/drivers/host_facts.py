@@ -49,6 +49,7 @@ def question_for(wanted: ClusterSpec, member: MemberSpec, files: Iterable[FileSp
         ),
         peers=peers_of(wanted, member),
         marker=member.paths.marker,
+        wal=member.paths.wal,
     )
 
 

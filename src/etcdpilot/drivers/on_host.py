@@ -10,6 +10,7 @@ from pathlib import Path
 
 from etcdpilot.drivers.host_facts import host_observation, question_for
 from etcdpilot.drivers.interface import Driver
+from etcdpilot.hosts import separate_wal
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.freeing import Installation
 from etcdpilot.hosts.interface import Host, HostQuery, Restoration
@@ -71,6 +72,7 @@ class HostDriver(Driver):
             "listen-peer-urls": member.listen_peer_urls,
         }
         options = {name: ",".join(each) for name, each in urls.items()}
+        options |= {"wal-dir": member.paths.wal} if member.paths.wal else {}
         return StartQuestion(
             self.name, options, member.paths.data, LogSource(), where="the cluster file"
         )
@@ -83,6 +85,13 @@ class HostDriver(Driver):
     async def configure(self, files: Sequence[FileToWrite], *, with_data: bool = False) -> None:
         data = self.member.paths.data if with_data else ""
         await (await self.host()).write(files, user=self.member.service.user, data=data)
+        if with_data and (wal := self.member.paths.wal):
+            await self._for_wal(separate_wal.PREPARE, wal, self.member.service.user)
+
+    async def _for_wal(self, script: str, *arguments: str) -> None:
+        """Only members on other machines can have a separate directory for it."""
+        shell = (await self.hosts.ssh(self.name)).shell
+        await shell.run(f"preparing {self.member.paths.wal}", script, *arguments)
 
     async def previous(self, coming: FileToWrite) -> FileToWrite | None:
         try:
@@ -111,7 +120,13 @@ class HostDriver(Driver):
         await (await self.host()).free(installed)
 
     async def set_aside(self, place: str, suffix: str) -> str:
-        return await (await self.host()).move_aside(place, suffix)
+        host, paths = await self.host(), self.member.paths
+        if place != paths.data or not paths.wal:
+            return await host.move_aside(place, suffix)
+        await self._for_wal(separate_wal.REQUIRE_MOVABLE, paths.wal)
+        kept = await host.move_aside(place, suffix)
+        wal = await host.move_aside(paths.wal, suffix)
+        return kept or wal
 
     async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
         restoration = Restoration(
@@ -126,11 +141,19 @@ class HostDriver(Driver):
         await (await self.host()).prepare_data(restoration)
 
     async def activate_data(self, mark: str) -> None:
-        host = await self.host()
-        await host.place_data(self.member.paths.data, mark, user=self.member.service.user)
+        paths, user = self.member.paths, self.member.service.user
+        if paths.wal:
+            await self._for_wal(separate_wal.STAGE, paths.data, paths.wal, user)
+        await (await self.host()).place_data(paths.data, mark, user=user)
+        if paths.wal:
+            await self._for_wal(separate_wal.PLACE, paths.wal)
 
     async def copy_data(self, into: Path) -> None:
-        await (await self.host()).copy_data(self.member.paths.data, into)
+        paths = self.member.paths
+        if paths.wal:
+            await (await self.hosts.ssh(self.name)).copy_data(paths.data, into, paths.wal)
+        else:
+            await (await self.host()).copy_data(paths.data, into)
 
     async def v2_data(self) -> Known[str] | Absent | Unknown:
         """Asks the etcdutl of the release that runs, about the data with which it runs."""

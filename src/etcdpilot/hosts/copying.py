@@ -20,14 +20,17 @@ KEPT = re.compile(
 )
 PIECE = 1 << 20
 
-# $1 the data directory. The database first, because its changes are in the log before. tar exits
-# with 1 if a file changed meanwhile: members that run without a majority still write their votes.
+# $1 the data directory, $2 that of the WAL, if it is another one. The database first, because its
+# changes are in the log before. tar exits with 1 if a file changed meanwhile: members that run
+# without a majority still write their votes.
 COPY = r"""
 cd -- "$1" || exit
+wal=${2:-}
 set --
 for each in member/snap member/wal; do
     [ ! -e "$each" ] || set -- "$@" "$each"
 done
+[ ! -d "$wal" ] || set -- "$@" --transform='s|^\./|member/wal/|' -C "$wal" .
 tar -c -f - --exclude='*.tmp' --exclude='*.broken' "$@" || [ "$?" = 1 ]
 """
 

@@ -35,6 +35,7 @@ class HostQuery:
     log: bool = False  # return the last lines of the log even if the unit is active
     peers: tuple[str, ...] = ()  # return from which address the host connects to these
     marker: str = ""  # path of this cluster's etcdpilot.json
+    wal: str = ""  # the directory of the WAL, if it is not in the data directory
 
 
 @dataclass(frozen=True, slots=True)

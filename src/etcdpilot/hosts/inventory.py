@@ -84,12 +84,12 @@ DESCRIBE = (
     + r"""
 settings_of() {
     printf '%s\n' "$1" | sed -n 's/^EnvironmentFiles=\(.*\) (ignore_errors=.*/\1/p' | while IFS= read -r file; do
-        sed -n -E 's/^[[:space:]]*(ETCD_(DATA_DIR|LISTEN_[A-Z]+_URLS)=)/\1/p' -- "$file" 2>/dev/null
+        sed -n -E 's/^[[:space:]]*(ETCD_(DATA_DIR|WAL_DIR|LISTEN_[A-Z]+_URLS)=)/\1/p' -- "$file" 2>/dev/null
     done
 }
 directory_of() {
-    printf '%s\n' "$1" | sed -n -E 's/.*[ "]--?data-dir[= ]"?([^$" ;]+).*/\1/p' | head -n 1
-    printf '%s\n' "$1" | sed -n -E "s/.*ETCD_DATA_DIR=[\"']?([^\"' ]+).*/\1/p" | head -n 1
+    printf '%s\n' "$1" | sed -n -E 's/.*[ "]--?'"$2"'[= ]"?([^$" ;]+).*/\1/p' | head -n 1
+    printf '%s\n' "$1" | sed -n -E "s/.*$3=[\"']?([^\"' ]+).*/\1/p" | head -n 1
 }
 describe() {
     described=$(settings_of "$1"; printf '%s\n' "$1")
@@ -106,9 +106,16 @@ describe() {
             of_root "$program" 2>/dev/null && printf 'version=%s\n' "$(timeout 5 "$program" --version | head -n 1)"
         fi
     fi
-    [ -n "$directory" ] || directory=$(directory_of "$described" | head -n 1)
+    [ -n "$directory" ] || directory=$(directory_of "$described" data-dir ETCD_DATA_DIR | head -n 1)
     printf 'data=%s\n' "$directory"
-    for log in "$root$directory"/member/wal/*.wal; do
+    logs=$directory/member/wal
+    if [ ! -d "$root$logs" ]; then # wal-dir
+        logs=$({
+            [ -z "$main" ] || readlink "/proc/$main/fd/"* | sed -n -E 's|/[0-9a-f]{16}-[0-9a-f]{16}\.wal$||p'
+            directory_of "$described" wal-dir ETCD_WAL_DIR
+        } | head -n 1)
+    fi
+    for log in "$root${logs:-$directory/member/wal}"/*.wal; do
         [ -f "$log" ] && printf 'log=%s\n' "$(head -c 256 -- "$log" | base64 -w 0)"
         break
     done

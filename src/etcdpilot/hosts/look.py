@@ -23,7 +23,7 @@ from etcdpilot.releases.local_binaries import ARCHITECTURES
 
 # $1 unit, or the manifest of a static pod, $2 etcd, $3 data, $4 ports in hex, $5 numbers of the
 # files whose text is needed, $6 `log` to print the log of an active unit too, $7 addresses of
-# peers, $8 the marker; then the files.
+# peers, $8 the marker, $9 a separate directory of the WAL; then the files.
 LOOK = (
     (
         DESCRIBE
@@ -34,7 +34,8 @@ say() { printf '%s\0' "$@"; }
 manifest=''
 case $1 in /*) manifest=$1 ;; esac
 unit=$1.service backup=$1-backup.service etcd=$2 data=$3 ports=$4 texts=$5 log=$6 peers=$7 marker=$8
-shift 8
+wal=${9:-$data/member/wal}
+shift 9
 
 read -r uptime _ </proc/uptime
 say clock "$(date +%s.%N)" uptime "$uptime" machine "$(uname -m)" system "$(uname -s)" cores "$(nproc)"
@@ -98,16 +99,17 @@ fi
 for ready in "$data.restoring/ready/mark" "$data/member.restoring/ready/mark"; do
     [ -f "$ready" ] && say prepared "$(cat -- "$ready")"
 done
-if [ -d "$data" ]; then
+if [ -d "$data" ] || [ -d "$wal" ]; then
     say folder yes
-    for name in "$data"/member/wal/*.wal "$data"/member/snap/*.snap; do
+    for name in "$wal"/*.wal "$data"/member/snap/*.snap; do
         [ -e "$name" ] && say indexed "${name##*/}"
     done
-    for name in "$data"/member/wal/*.wal; do
+    for name in "$wal"/*.wal; do
         [ -f "$name" ] && say head "$(head -c 256 -- "$name" | base64 -w 0)"
         break
     done
     for name in "$data"/* "$data"/.[!.]*; do
+        case $wal/ in "$data"/member/*) ;; "$name"/* | "${name%.restoring}"/ | "${name%.aside-*}"/) continue ;; esac
         [ -e "$name" ] && say entry "${name##*/}"
     done
 fi
@@ -158,6 +160,7 @@ def arguments(question: HostQuery) -> tuple[str, ...]:
         log,
         peers,
         question.marker,
+        question.wal,
         *question.files,
     )
 

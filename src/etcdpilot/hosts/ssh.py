@@ -277,11 +277,13 @@ class SshHost:
         ):
             raise FileNotFoundError(path)
 
-    async def copy_data(self, path: str, into: Path) -> None:
+    async def copy_data(self, path: str, into: Path, wal: str = "") -> None:
         unpacking = copying.Unpacking(into)
         try:
             with writing(into):
-                await self.shell.pour("copying its data", copying.COPY, path, into=unpacking.feed)
+                await self.shell.pour(
+                    "copying its data", copying.COPY, path, wal, into=unpacking.feed
+                )
                 await asyncio.to_thread(unpacking.end)
         except (OSError, tarfile.TarError) as error:
             raise self._failed("its data could not be copied", f"{error}.") from error

@@ -179,7 +179,13 @@ def open_connection(
         former_ids=former_ids(state),
         avoided=may_have_missed_a_restore(state, own),
     )
-    if plain_before or not wanted.encrypted:  # a certificate says who we are only with TLS
+    if wanted.adopted is not None and (user := wanted.adopted.user):
+        from etcdpilot.state.adopted_login import how_to_give_password, passwords_of
+
+        connection.if_refused = how_to_give_password(state, user)
+        if passwords_of(state, user):
+            connection.log_in_as(user, partial(passwords_of, state, user))
+    elif plain_before or not wanted.encrypted:  # a certificate says who we are only with TLS
         connection.if_refused = password_remedy(state.root / PASSWORDS[ROOT].name)
         if root_passwords(state):
             connection.log_in_as(ROOT, partial(root_passwords, state))

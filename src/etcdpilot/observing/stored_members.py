@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
+from etcdpilot.libs.snapshot.bbolt import Corrupt
 from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.model.etcd.answers import MemberEntry
 
@@ -25,7 +26,7 @@ def logged_members(v2_store: bytes | None, changes: Iterable[bytes]) -> tuple[Me
         members = {} if v2_store is None else members_in(json.loads(v2_store))
         for change in changes:
             apply_change(members, dict(fields(change)))
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except (Corrupt, ValueError, LookupError, TypeError, AttributeError, RecursionError):
         return ()
     return tuple(members.values())
 

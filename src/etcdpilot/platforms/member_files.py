@@ -13,7 +13,7 @@ from etcdpilot.model.state.observation import Marker, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.certificate_files import certificate_files, files_owner, with_certificates
-from etcdpilot.rendering.guard import GUARD, guard_path
+from etcdpilot.rendering.guard import guard_path, guard_text
 from etcdpilot.rendering.marker import marker_text
 from etcdpilot.rendering.options import (
     InitialCluster,
@@ -101,5 +101,5 @@ def member_files(
         return ()
     owner = files_owner(spec, member)
     service = platform_of(spec).service_files(member, member_options(spec, member, initial))
-    guard = FileSpec(guard_path(member), 0o755, owner, Text(GUARD))
+    guard = FileSpec(guard_path(member), 0o755, owner, Text(guard_text(member)))
     return (*service, guard, FileSpec(member.paths.marker, 0o644, owner, Text(marker_text(marker))))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterator, Sequence
 
@@ -26,6 +27,7 @@ from etcdpilot.rendering.schedule import enabled_timer, member_schedule, on_memb
 from etcdpilot.rendering.unit import is_unit_of, unit, unit_path
 
 DATA_DIR = re.compile(r"""(?:^\s*ETCD_DATA_DIR=|--data-dir=)["']?([^"'\s\\]+)""", re.MULTILINE)
+WAL_DIR = re.compile(r"""(?:^\s*ETCD_WAL_DIR=|--wal-dir=)["']?([^"'\s\\]+)""", re.MULTILINE)
 
 
 class SystemdServices(HostPlatform):
@@ -137,7 +139,30 @@ class SystemdServices(HostPlatform):
     def option_refusals(
         self, member: MemberSpec, host: HostObservation, options: Options
     ) -> Iterator[Refusal]:
-        return environment_refusals(member, host, options)
+        yield from environment_refusals(member, host, options)
+        data = self.present_data_place(member, host)
+        wal = self.present_wal_place(member, host)
+        if data and (wal != member.paths.wal or (wal and data != member.paths.data)):
+            yield Refusal(
+                f"The data of {member.name} cannot be moved.",
+                f"It is in {data}, with its WAL in {wal or f'{data}/member/wal'}. A WAL is only moved as a part of "
+                "its data directory.",
+                "Set paths.data and paths.wal back. To change them, remove the member and add it again.",
+                "I7",
+                members=(member.name,),
+            )
+
+    def present_wal_place(self, member: MemberSpec, host: HostObservation) -> str:
+        """Empty if it is in the data directory. As in the cluster file, if nothing shows it."""
+        options = options_in_force(host)
+        if host.process and options:
+            wal = posixpath.join(host.process.directory or "/", options.get("wal-dir") or "/")
+            usual = ("/", posixpath.normpath(f"{options.get('data-dir')}/member/wal"))
+            return "" if posixpath.normpath(wal) in usual else posixpath.normpath(wal)
+        if not self.has_our_service(member, host):
+            return member.paths.wal
+        files = (host.file(member.paths.env_file), host.file(unit_path(member)))
+        return next((x[1] for file in files if file and (x := WAL_DIR.search(file.text))), "")
 
     def stop_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation

@@ -66,10 +66,16 @@ exit 0
 """
 
 
+def guard_text(member: MemberSpec) -> str:
+    """A separate directory of the WAL is one more argument."""
+    return GUARD.replace("wal=$1/member/wal", "wal=$4") if member.paths.wal else GUARD
+
+
 def guard_path(member: MemberSpec) -> str:
     return f"{member.paths.config}/guard.sh"
 
 
 def guard_words(member: MemberSpec) -> tuple[str, ...]:
     """The guard with its arguments."""
-    return (guard_path(member), member.paths.data, member.paths.marker, member.name)
+    wal = (member.paths.wal,) if member.paths.wal else ()
+    return (guard_path(member), member.paths.data, member.paths.marker, member.name, *wal)

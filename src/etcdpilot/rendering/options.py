@@ -68,6 +68,7 @@ def member_options(spec: ClusterSpec, member: MemberSpec, initial: InitialCluste
     options: Options = {
         "name": member.name,
         "data-dir": member.paths.data,
+        **({"wal-dir": member.paths.wal} if member.paths.wal else {}),
         "listen-peer-urls": ",".join(member.listen_peer_urls),
         "listen-client-urls": ",".join(member.listen_client_urls),
         "initial-advertise-peer-urls": ",".join(member.advertise_peer_urls),

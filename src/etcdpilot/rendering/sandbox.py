@@ -75,9 +75,10 @@ def capabilities(member: MemberSpec) -> Settings:
 
 
 def writable(member: MemberSpec) -> tuple[str, ...]:
-    """The data directory, and the directories of log files if these are set."""
+    """The data directory, and the directories that contain a separate WAL or log files."""
     options = dict(member.options)
     logs = [path for path in options.get("log-outputs", "").split(",") if path.startswith("/")]
+    logs += [member.paths.wal] if member.paths.wal else []
     return tuple(
         dict.fromkeys((member.paths.data, *(path.rsplit("/", 1)[0] or "/" for path in logs)))
     )

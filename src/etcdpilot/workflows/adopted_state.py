@@ -92,7 +92,10 @@ async def assume_certificates(wanted: ClusterSpec, state: StateFolder, hosts: Cl
         await copy_certificate(wanted, state, hosts)
     elif wanted.encrypted:
         members = await encrypted_members(wanted, hosts)
-        trust = await best_trust(members)
+        trust, now = await best_trust(members), datetime.now().astimezone()
+        if periods(trust.ca)[0][1] <= now:  # its key is of no use, so a repair creates a new CA
+            assume_member(state, trust)
+            return
         own = signing_pair(trust.ca, await ca_key_of(wanted, hosts))
         if own is None:
             raise SpecError(
@@ -103,10 +106,7 @@ async def assume_certificates(wanted: ClusterSpec, state: StateFolder, hosts: Cl
         place = AUTHORITIES.pair(client_authority(wanted))
         state.assume(place.key, own.key.encode())
         state.assume(place.certificate, own.certificate.encode())
-        if periods(trust.ca)[0][1] > (now := datetime.now().astimezone()):
-            assume_operator(state, *new_operator(wanted, state, now))
-        else:
-            assume_member(state, trust)
+        assume_operator(state, *new_operator(wanted, state, now))
 
 
 def assume_operator(state: StateFolder, pair: KeptPair, client_ca: str) -> None:

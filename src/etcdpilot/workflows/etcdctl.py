@@ -54,10 +54,18 @@ async def avoided_members(chosen: SelectedCluster) -> frozenset[str]:
 
 
 async def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[str, str]:
-    """Without TLS, etcdpilot logs in with a password if the cluster has users."""
-    if chosen.wanted.encrypted or any(word.startswith("--user") for word in arguments):
+    """Without TLS, etcdpilot logs in with a password if the cluster has users. So it does where
+    `adopt` has found that its certificate is not enough."""
+    state, adopted = StateFolder(chosen.state.absolute()), chosen.wanted.adopted
+    if any(word.startswith("--user") for word in arguments):
         return {}
-    state = StateFolder(chosen.state.absolute())
+    if adopted is not None and adopted.user:
+        from etcdpilot.state.adopted_login import passwords_of
+
+        password = next(iter(passwords_of(state, adopted.user)), "")
+        return {"ETCDCTL_USER": adopted.user, "ETCDCTL_PASSWORD": password} if password else {}
+    if chosen.wanted.encrypted:
+        return {}
     password = next(iter(root_passwords(state)), "")
     if password != wanted_root_password(state):  # etcdctl tries only one
         from etcdpilot.observing.members import ask

@@ -136,6 +136,10 @@ async def open_through(
         from etcdpilot.workflows.adopted_state import renew_copy
 
         await renew_copy(wanted, state, hosts)
+    if wanted.adopted is not None and wanted.adopted.user:
+        from etcdpilot.state.adopted_login import assume_password
+
+        assume_password(state, wanted.adopted.user)
     await open_tunnels(hosts)
     connection = open_connection(wanted, state, hosts.tunnels)
     context = ClusterContext(wanted, state, hosts, connection, warnings=warnings, written=written)

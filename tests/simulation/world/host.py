@@ -48,7 +48,8 @@ class MemoryHost:
     def machine(self):
         machine = self.world.machines.get(self.login.host)
         if machine is None or not machine.is_on or self.world.controller.is_dead:
-            raise unreachable(self.name, self.login, OSError(113, "No route to host"))
+            error = OSError(113, "No route to host")
+            raise unreachable(self.name, self.login, error) from error
         return machine
 
     @asynccontextmanager

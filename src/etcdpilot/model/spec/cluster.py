@@ -152,6 +152,7 @@ class Paths:
     bin: str
     tls: str
     env_file: str
+    wal: str = ""  # empty: in the data directory
 
     @property
     def marker(self) -> str:

@@ -26,6 +26,7 @@ from etcdpilot.model.state.found import FoundMember
 from etcdpilot.model.state.used_certificates import UsedCertificate
 
 DEFAULT_TOKEN = "etcd-cluster"
+OF_ALL = ("initial-cluster", "initial-cluster-token")
 
 
 @dataclass(frozen=True, slots=True)
@@ -325,6 +326,7 @@ def modelled_on(
 
     options = {name: of([x.options.get(name, "") for x in peers]) for name in model.options}
     options |= {"name": entry.name, "initial-advertise-peer-urls": ",".join(entry.peer_urls)}
+    options |= {name: value for name, value in model.options.items() if name in OF_ALL}
     if entry.client_urls:
         options["advertise-client-urls"] = ",".join(entry.client_urls)
     return replace(

@@ -34,6 +34,9 @@ class Condition(Enum):
     MISSING = auto()  # its host
 
 
+WITHOUT_DATA = (Condition.DAMAGED, Condition.EMPTY)
+
+
 @dataclass(frozen=True, slots=True)
 class MemberCondition:
     name: str
@@ -112,16 +115,16 @@ def named(members: Sequence[MemberCondition], *conditions: Condition) -> tuple[s
 def with_quorum(
     members: Sequence[MemberCondition], expired: Sequence[UsedCertificate], *, new_ca: bool
 ) -> Iterator[Advice]:
-    """Enough members have their data."""
+    """Enough members have their data. A replacement first starts those that are stopped."""
     if expired:
         yield rescue(new_ca=new_ca)
     elif crashing := named(members, Condition.CRASHES):
         yield Remedy(f"To see what keeps {listed(crashing)} from starting:", Command("doctor"))
-    elif (stopped := named(members, Condition.STOPPED)) and not named(members, Condition.DAMAGED):
+    elif (stopped := named(members, Condition.STOPPED)) and not named(members, *WITHOUT_DATA):
         yield Remedy(f"Start {listed(stopped)}:", Command("apply"))
     elif waiting := named(members, Condition.WAITS):
         yield Remedy(f"To see what keeps {listed(waiting)} from working:", Command("doctor"))
-    for name in named(members, Condition.DAMAGED, Condition.EMPTY):
+    for name in named(members, *WITHOUT_DATA):
         yield Remedy(
             f"Replace {name}. It copies the data from the others:",
             Command("member replace {}", name),
@@ -134,12 +137,12 @@ def with_quorum(
 
 
 def without_quorum(members: Sequence[MemberCondition], *, new_ca: bool) -> Iterator[Advice]:
-    """A restore and a recovery write new certificates, if the CA can still sign them."""
+    """A restore and a recovery also write new certificates."""
     missing = named(members, Condition.MISSING)
     if missing:
         yield f"If {listed(missing)} can come back, wait for that: it loses nothing."
     if new_ca:
-        yield rescue(new_ca=True)
+        yield "A repair creates a new CA. Every client then needs a new certificate and the new ca.crt."
     restore = Command("restore FILE").option("--lost", *missing)
     if len(named(members, Condition.MISSING, Condition.EMPTY)) == len(members):
         yield Remedy("No host that was read has data. Restore a backup:", restore)

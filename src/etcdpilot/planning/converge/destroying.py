@@ -97,7 +97,7 @@ def free(
     inputs: PlanningInput, ours: list[MemberSpec], untouched: list[MemberSpec]
 ) -> Iterator[Step]:
     hosts = inputs.observed.reachable
-    there = [member for member in (*ours, *untouched) if hosts[member.name].data.has_member]
+    there = [member for member in (*ours, *untouched) if hosts[member.name].data.has_files]
     platform = platform_of(inputs.wanted)
     data = tuple((member.name, platform.data_place(member)) for member in there)
     for member in ours:  # another cluster there would delete old snapshots

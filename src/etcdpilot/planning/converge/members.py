@@ -243,11 +243,13 @@ def prepare(
     if host is None:
         return  # the plan refuses steps on hosts that cannot be reached
     absent = state is MemberState.ABSENT
-    if host.data.has_member and (absent or not has_own_data(member.name, host, inputs)):
-        why = "a new member takes its place"
+    why = "a new member takes its place"
+    if host.data.has_files and (absent or not has_own_data(member.name, host, inputs)):
         if host.is_up:
             yield DisableService(member.name, because=why)
         yield set_aside(inputs.wanted, member.name, why)
+    elif absent and host.is_up and inputs.wanted.adopted:  # its own unit has no guard
+        yield DisableService(member.name, because=why)
     elif (
         host.data.has_member
         and (before := last_run_of(inputs, member.name))
@@ -312,7 +314,7 @@ def clear(name: str, inputs: PlanningInput) -> Iterator[Step]:
     why = f"{name} was removed"
     if is_started(inputs.wanted, host):
         yield DisableService(name, because=why)
-    if host.data.has_member:
+    if host.data.has_files:
         yield set_aside(inputs.wanted, name, why)
     machine = inputs.wanted.machine(name)
     if is_left_behind(machine, host, inputs):

@@ -1,0 +1,43 @@
+"""The password with which etcdpilot logs in to an adopted cluster. `adopt` writes no state, so the
+first command takes it from the environment."""
+
+from __future__ import annotations
+
+import os
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.spec.users import ROOT
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.users import password_record, root_passwords
+
+VARIABLES = ("ETCDPILOT_PASSWORD", "ETCDCTL_PASSWORD")
+
+
+def given_password() -> str:
+    return next(filter(None, map(os.environ.get, VARIABLES)), "")
+
+
+def kept_password(state: StateFolder, user: str) -> str:
+    return (state.read(password_record(user)) or b"").decode(errors="replace").rstrip("\r\n")
+
+
+def assume_password(state: StateFolder, user: str) -> None:
+    """One that is kept stays: for root, `apply` would set the new one in the cluster."""
+    if given_password() and not kept_password(state, user):
+        state.assume(password_record(user), f"{given_password()}\n".encode())
+
+
+def passwords_of(state: StateFolder, user: str) -> tuple[str, ...]:
+    """Those to try, in this order."""
+    kept = root_passwords(state) if user == ROOT else (kept_password(state, user),)
+    return tuple(filter(None, dict.fromkeys((*kept, given_password()))))
+
+
+def how_to_give_password(state: StateFolder, user: str) -> Remedy:
+    if kept_password(state, user):
+        file = state.root / password_record(user).name
+        return Remedy(f"Write the password that {user} has in the cluster into {file}.")
+    return Remedy(
+        f"Export the password of {user}, and run this again:",
+        Command.shell("export ETCDPILOT_PASSWORD=…"),
+    )

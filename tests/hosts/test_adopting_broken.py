@@ -1,0 +1,395 @@
+"""Two commands lead from nothing to a repair: `adopt` reads a broken cluster that was built by
+hand, and ends with the command that these tests then run."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind
+from etcdpilot.pki.authority import make_authority
+from lab import Lab
+from lab.host import Host
+from lab.probes import until
+from tests.extent import LONG
+from tests.hosts.foreign_layouts import (
+    ALLBLUE,
+    CONF,
+    DEBIAN,
+    ETCDADM,
+    KUBESPRAY,
+    MASTERS,
+    ROLE,
+    SERVICES,
+    Layout,
+    build,
+    certify,
+    clear,
+    state_of,
+)
+from tests.hosts.site import ETCD, Site, bring_programs
+
+long = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+KEYS = 20
+PASSWORD = {"ETCDPILOT_PASSWORD": "secret"}
+
+
+class Tutorial(Site):
+    """A cluster with some keys, of which etcdpilot knows nothing."""
+
+    def __init__(self, lab: Lab, folder: Path, layout: Layout, members: int = 3) -> None:
+        super().__init__(lab, folder)
+        self.layout, self.hosts = layout, lab.hosts[:members]
+        build(self.hosts, layout, ETCD, later=lab.hosts[members:])
+        bring_programs(lab.hosts, ETCD)
+        self.hosts[0].put(ETCD.directory / "etcdctl", "/usr/sbin/etcdctl", 0o755)
+        for host in self.hosts:
+            until(lambda host=host: self.etcdctl("get a", at=host), 90)
+        puts = "".join(f"put /kept/{number} x\n" for number in range(KEYS))
+        until(lambda: self.etcdctl(f"txn <<END\n\n{puts}\n\nEND"), 60)
+        for host in self.hosts:  # a linearizable read waits until the member has the keys
+            until(lambda host=host: self.etcdctl("get a", at=host), 60)
+
+    def etcdctl(self, words: str, at: Host | None = None) -> bool:
+        options = f"--endpoints {self.layout.scheme}://{(at or self.hosts[0]).address}:2379"
+        if self.layout.certificates:
+            certificate, key = (x.format(name=self.named(1)) for x in self.layout.certificates[0])
+            options += f" --cacert {self.layout.authority[0]} --cert {certificate} --key {key}"
+        return (
+            self.hosts[0].run(f"/usr/sbin/etcdctl {options} {words}", check=False).returncode == 0
+        )
+
+    def named(self, number: int) -> str:
+        return self.layout.members.format(number=number)
+
+    def stop(self, *hosts: Host) -> None:
+        """At once: a leader would wait for another one to take over."""
+        for host in hosts or self.hosts:
+            host.run("systemctl stop --no-block etcd; systemctl kill -s KILL etcd", check=False)
+            host.run("systemctl stop etcd")
+
+    def start(self, *hosts: Host) -> None:
+        for host in hosts or self.hosts:
+            host.run("systemctl start --no-block etcd")
+
+    def damage_database(self, host: Host) -> None:
+        host.run(
+            f"dd if=/dev/urandom of={self.layout.data}/member/snap/db bs=4096 count=2 conv=notrunc"
+        )
+
+    def expire(self, *, ca_too: bool = False) -> None:
+        """Replace all certificates by some that have expired."""
+        then = datetime.now(UTC) - timedelta(days=400)
+        lifetime = timedelta(days=390 if ca_too else 3650)
+        signer = make_authority(
+            AuthoritySpec("ca", "ca", lifetime=lifetime, key=KeyKind.RSA_2048), then
+        )
+        addresses = tuple(each.address for each in self.lab.hosts)
+        for number, host in enumerate(self.hosts, 1):
+            name = self.named(number)
+            certify(
+                host, self.layout, lambda x, name=name: x.format(name=name), signer, addresses, then
+            )
+
+    def fingerprint(self, host: Host) -> str:
+        """The data of a member that runs, or starts again and again, changes by itself."""
+        if host.show("etcd", "ActiveState") in ("active", "activating", "deactivating"):
+            return "\n".join(x for x in state_of(host).splitlines() if len(x) > 64)
+        data = f"find {self.layout.data} -printf '%p %s %T@ %C@\n' 2>/dev/null | sort"
+        return state_of(host) + host.output_of(data)
+
+    def adopt(self, *more: str, hosts: Sequence[Host] = (), code: int = 0) -> list[list[str]]:
+        """Returns the commands that it suggests."""
+        on = [each for each in self.hosts if each.on]
+        before = [self.fingerprint(each) for each in on]
+        addresses = [each.address for each in hosts or self.hosts]
+        done = self.run("adopt", *addresses, "--etcd-dir", str(ETCD.directory), *more, code=code)
+        assert [self.fingerprint(each) for each in on] == before
+        assert not self.state.exists()
+        self.said = done.stderr
+        print(self.said)
+        self.write(done.stdout)
+        return [shlex.split(x) for x in re.findall(r"^ +etcdpilot (.*)$", self.said, re.MULTILINE)]
+
+    def follow(self, command: Sequence[str], **more: object) -> None:
+        is_restore = command[0] in ("restore", "recover") or "--new-ca" in command
+        consent = ("--yes-i-mean", self.name) if is_restore else ("--yes",)
+        done = self.run(*command, *consent, timeout=300, **more)
+        print(done.stdout, done.stderr)
+
+    def has_its_keys(self) -> bool:
+        return len(self.ctl("get", "/kept/", "--prefix", "--keys-only").split()) == KEYS
+
+    def is_repaired(self) -> bool:
+        until(self.healthy, 60)
+        return self.has_its_keys()
+
+    def save_snapshot(self) -> None:
+        assert self.etcdctl("snapshot save /root/backup.db")
+        (self.folder / "FILE").write_bytes((self.hosts[0].root / "root/backup.db").read_bytes())
+
+    def enable_authentication(self) -> None:
+        for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+            assert self.etcdctl(words)
+
+
+@long
+def test_a_stopped_cluster_of_every_layout_gets_the_file_of_the_running_one(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    three_hosts.clean(1)
+    for number, layout in enumerate(SERVICES):
+        site = Tutorial(three_hosts, tmp_path / str(number), layout, 1)
+        assert site.adopt() == []
+        running = site.file.read_text()
+        site.stop()
+        assert site.adopt() == [["apply"]]
+        assert site.file.read_text() == running
+        site.follow(["apply"])
+        assert site.is_repaired()
+        clear(site.hosts)
+
+
+def test_a_stopped_cluster_is_started_and_its_damaged_member_replaced(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    site = Tutorial(three_hosts, tmp_path, KUBESPRAY)
+    site.stop()
+    site.damage_database(site.hosts[2])
+    (replacement,) = site.adopt()
+    assert replacement == ["member", "replace", "etcd3"]
+    site.follow(replacement)
+    assert site.is_repaired()
+
+
+@long
+@pytest.mark.parametrize("fault", ["database", "no data"])
+def test_a_member_in_a_crash_loop_is_replaced(fault: str, three_hosts: Lab, tmp_path: Path) -> None:
+    site = Tutorial(three_hosts, tmp_path, MASTERS)
+    broken = site.hosts[0]
+    site.stop(broken)
+    site.damage_database(broken) if fault == "database" else broken.run(
+        "rm -r /var/lib/etcd/member"
+    )
+    site.start(broken)
+    until(lambda: broken.show("etcd", "NRestarts") != "0", 60)
+    (replacement,) = site.adopt()
+    assert replacement == ["member", "replace", "master-1"]
+    site.follow(replacement)
+    assert site.is_repaired()
+
+
+@long
+def test_a_missing_host_is_replaced_and_does_no_harm_when_it_returns(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    three_hosts.clean(4)
+    site, spare = Tutorial(three_hosts, tmp_path, CONF), three_hosts.hosts[3]
+    site.hosts[2].power_cut()
+    until(lambda: site.etcdctl("put a b"), 60)
+    (replacement,) = site.adopt()
+    assert replacement == ["member", "replace", "etcd3", "--host", "HOST"]
+    site.follow([*replacement[:-1], spare.address])
+    site.hosts[2].start_booting()
+    until(lambda: site.hosts[2].runs("sshd"), 60)
+    site.apply()
+    assert site.is_repaired()
+
+
+@pytest.mark.parametrize(
+    "layout", [ALLBLUE, KUBESPRAY] if LONG else [ALLBLUE], ids=lambda x: x.name
+)
+def test_a_lost_quorum_is_recovered_from_one_host_and_the_others_rejoin_when_they_return(
+    layout: Layout, three_hosts: Lab, tmp_path: Path
+) -> None:
+    site = Tutorial(three_hosts, tmp_path, layout)
+    survivor, *gone = site.hosts
+    for host in gone:
+        host.power_cut()
+    recovery, _ = site.adopt(hosts=[survivor])
+    assert recovery == ["recover", "quorum", "--lost", site.named(2), "--lost", site.named(3)]
+    site.follow(recovery)
+    assert site.has_its_keys()
+    site.ctl("put", "after", "the recovery")
+    for host in gone:  # they have a quorum of the old cluster
+        host.start_booting()
+    for host in gone:
+        host.wait_until_up()
+    until(lambda: site.etcdctl("get a", at=gone[0]), 60)
+    assert site.run("status", code=None).returncode
+    print(site.apply(timeout=300))
+    assert site.is_repaired() and len(site.json_output("status")["members"]) == 3
+    for host in gone:
+        assert site.etcdctl("get after | grep recovery", at=host)
+
+
+@long
+@pytest.mark.parametrize("fault", ["database", "no data"])
+def test_a_backup_is_restored_if_no_member_has_sound_data(
+    fault: str, three_hosts: Lab, tmp_path: Path
+) -> None:
+    site = Tutorial(three_hosts, tmp_path, ROLE)
+    site.save_snapshot()
+    site.stop()
+    for host in site.hosts:
+        site.damage_database(host) if fault == "database" else host.run(
+            "rm -r /var/lib/etcd/member"
+        )
+    *_, restore = site.adopt()
+    assert restore == ["restore", "FILE"]
+    site.follow(restore)
+    assert site.is_repaired()
+
+
+@long
+def test_the_only_sound_member_recovers_the_others(three_hosts: Lab, tmp_path: Path) -> None:
+    site = Tutorial(three_hosts, tmp_path, DEBIAN)
+    site.stop()
+    site.damage_database(site.hosts[0])
+    site.hosts[1].run(f"rm -r {DEBIAN.data}")
+    recovery, _ = site.adopt()
+    assert recovery[:2] == ["recover", "quorum"]
+    site.follow(recovery)
+    site.apply()
+    assert site.is_repaired()
+
+
+EXPIRED = {
+    "with the CA key": (ETCDADM, False, ["pki", "rescue"]),
+    "the CA too": (ETCDADM, True, ["pki", "rescue", "--new-ca"]),
+    "without the CA key": (KUBESPRAY, False, ["pki", "rescue", "--new-ca"]),
+}
+
+
+@pytest.mark.parametrize("case", list(EXPIRED)[: None if LONG else 1])
+def test_expired_certificates_are_replaced(case: str, three_hosts: Lab, tmp_path: Path) -> None:
+    layout, ca_too, command = EXPIRED[case]
+    site = Tutorial(three_hosts, tmp_path, layout)
+    site.stop()
+    site.expire(ca_too=ca_too)
+    site.start()
+    assert site.adopt()[0] == command and "expired on" in site.said
+    site.follow(command)
+    assert site.is_repaired()
+
+
+@long
+@pytest.mark.parametrize("ca_too", [False, True])
+def test_a_lost_quorum_is_recovered_although_the_certificates_have_expired(
+    ca_too: bool, three_hosts: Lab, tmp_path: Path
+) -> None:
+    site = Tutorial(three_hosts, tmp_path, ETCDADM)
+    site.stop()
+    site.expire(ca_too=ca_too)
+    for host in site.hosts[1:]:
+        host.power_cut()
+    site.follow(site.adopt()[0])
+    assert ("new CA" in site.said) is ca_too
+    assert site.has_its_keys()
+
+
+@long
+def test_hosts_with_the_data_of_different_clusters_are_refused(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    site = Tutorial(three_hosts, tmp_path, DEBIAN)
+    stray = site.hosts[2]
+    site.stop(stray)
+    stray.run(f"rm -r {DEBIAN.data}/member; sed -i '/^ETCD_INITIAL_CLUSTER=/d' /etc/default/etcd")
+    stray.run("systemctl start etcd")  # as a cluster of its own
+    site.stop()
+    ours = max(site.adopt(code=3), key=len)
+    assert "2 clusters" in site.said and stray.address not in ours
+    site.write(site.run(*ours[: ours.index(">")]).stdout)
+    assert stray.address in site.file.read_text()
+    (removal,) = re.findall(r"(systemctl disable .*?) +\(on ", site.apply(code=3))
+    stray.run(removal)
+    site.follow(["member", "replace", site.named(3)])
+    assert site.is_repaired()
+
+
+@pytest.mark.parametrize(
+    "layout", [DEBIAN, KUBESPRAY, ETCDADM, CONF] if LONG else [KUBESPRAY], ids=lambda x: x.name
+)
+def test_a_cluster_with_authentication_is_adopted_also_without_its_password(
+    layout: Layout, three_hosts: Lab, tmp_path: Path
+) -> None:
+    """With the CA key, and if etcd takes users from certificates, no password is needed."""
+    three_hosts.clean(1)
+    site = Tutorial(three_hosts, tmp_path, layout, 1)
+    site.enable_authentication()
+    needs_password = layout is not ETCDADM
+    if needs_password:
+        site.adopt("--user", "root:wrong", code=6)
+        site.adopt("--user", "root:secret")
+    with_password = site.file.read_text() if needs_password else None
+    assert site.adopt() == [] and ("ETCDPILOT_PASSWORD" in site.said) is needs_password
+    assert with_password in (None, site.file.read_text())
+    site.stop()
+    (start,) = site.adopt()
+    site.follow(start, env=PASSWORD if needs_password else {})
+    site.follow(["restart"])
+    assert site.is_repaired() and "secret" not in site.file.read_text()
+
+
+@long
+def test_clients_that_needed_no_certificate_need_none_afterwards(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    three_hosts.clean(1)
+    for number, ca_key in enumerate((CONF.authority[1], "")):
+        flags = re.sub(r"--(peer-)?trusted-ca-file=\S+", "", CONF.flags)
+        layout = replace(CONF, flags=flags, authority=(CONF.authority[0], ca_key))
+        site = Tutorial(three_hosts, tmp_path / str(number), layout, 1)
+        assert site.adopt() == [] and site.has_nothing_to_do()
+        site.follow(["restart"])
+        host = site.hosts[0]
+        anonymous = f"--endpoints https://{host.address}:2379 --cacert {CONF.authority[0]}"
+        assert "x" in host.output_of(f"/usr/sbin/etcdctl {anonymous} get /kept/1")
+        assert site.is_repaired()
+        clear(site.hosts)
+
+
+@pytest.mark.parametrize("wal", ["/fast/wal", "/var/lib/etcd/wal"] if LONG else ["/fast/wal"])
+def test_a_separate_wal_takes_part_in_every_repair(
+    wal: str, three_hosts: Lab, tmp_path: Path
+) -> None:
+    three_hosts.clean(3 if LONG else 1)
+    ((path, text),) = ROLE.files.items()
+    for host in three_hosts.hosts:
+        host.run("mkdir -m 777 /fast; mount -t tmpfs -o size=1g fast /fast")
+    layout = replace(ROLE, files={path: f"{text}wal-dir: {wal}\n"})
+    site = Tutorial(three_hosts, tmp_path, layout, len(three_hosts.hosts))
+    first = site.hosts[0]
+    site.save_snapshot()
+    site.stop()
+    assert site.adopt() == [["apply"]]
+    site.follow(["apply"])
+    site.follow(["restart"])
+    site.edit((wal, "/elsewhere/wal"))
+    assert "cannot be moved" in site.apply(code=3)
+    site.edit(("/elsewhere/wal", wal))
+    site.follow(["restore", "FILE"])
+    assert site.is_repaired() and site.has_nothing_to_do()
+    if LONG:
+        site.stop(first)
+        first.run(f"rm -r {wal}")  # its disk was replaced
+        site.follow(["member", "replace", site.named(1)])
+        site.ctl("put", "last", "write")
+        site.stop()
+        for host in site.hosts[1:]:
+            host.run(f"rm -r {wal}")
+        site.follow(["recover", "quorum"])
+        site.apply()
+        assert site.is_repaired() and "write" in site.ctl("get", "last")
+    first.run(f"ls {wal}/*.wal && test ! -e /var/lib/etcd/member/wal")
+    site.run("destroy", "--yes-i-mean", site.name)
+    first.run(
+        f"test ! -e {wal} && ls /fast/wal.*/*.wal /var/lib/etcd.*/wal/*.wal 2>&- | grep -q wal$"
+    )

@@ -1,0 +1,39 @@
+"""`adopt` reads a cluster that broke before etcdpilot knew it, and its advice repairs it."""
+
+import pytest
+
+from tests.simulation.actions import fault
+from tests.simulation.adopting import adopt_broken
+from tests.simulation.drawing import DAYS
+from tests.simulation.sequence import followable, settle
+
+EXPIRY = ("wait", DAYS.index(400))
+STATES = {
+    "stopped": ([("stop", 0), ("stop", 1), ("stop", 2)], "apply"),
+    "one without data": ([("wipe", 1)], "member replace etcd-1"),
+    "one host lost": ([("lose", 2)], "member replace etcd-2"),
+    "two hosts lost": ([("lose", 1), ("lose", 2)], "recover quorum"),
+    "no data": ([("wipe", 0), ("wipe", 1), ("wipe", 2)], "restore"),
+    "expired": ([EXPIRY, ("reboot", 0), ("reboot", 1)], "pki rescue"),
+    "expired, and two hosts lost": ([("lose", 1), ("lose", 2), EXPIRY], "recover quorum"),
+    "expired, and the CA key lost": ([("lose", 0), EXPIRY, ("reboot", 1)], "pki rescue --new-ca"),
+    "expired, the CA key and the quorum lost": (
+        [("lose", 0), ("lose", 1), EXPIRY],
+        "recover quorum",
+    ),
+    "the CA key and the quorum lost": ([("lose", 0), ("lose", 1)], "recover quorum"),
+}
+
+
+@pytest.mark.parametrize("hosts_return", [False, True])
+@pytest.mark.parametrize("state", STATES)
+def test_the_first_command_that_adopt_suggests_brings_the_quorum_back(begin, state, hosts_return):
+    faults, command = STATES[state]
+    user = begin(origin="adopted")
+    for name, pick in faults:
+        fault(user, name, pick)
+    words = followable(user, adopt_broken(user, hosts_return))[0]
+    assert " ".join(words).startswith(command)
+    assert user.type_literally(words).code in (0, 1), user.transcript[-1]
+    assert user.world.leader
+    settle(user, hosts_return=hosts_return)
