@@ -14,6 +14,7 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
@@ -79,6 +80,25 @@ def expired_originals(inputs: PlanningInput, *purposes: Purpose) -> tuple[str, .
             for file in host.original.value
         )
     )
+
+
+def has_missed_a_rescue(inputs: PlanningInput, name: str) -> bool:
+    """Whether a member is down with the certificates of its adoption, and the others work with
+    ones that it cannot connect to. Its host was missing when they got them."""
+    wanted, members = inputs.wanted, inputs.observed.membership
+    host = inputs.observed.reachable[name]
+    if not (wanted.issues_certificates and is_as_found(wanted, host) and members.quorum.holds):
+        return False
+    if members.state_of(name) is not MemberState.DOWN or not isinstance(host.original, Known):
+        return False
+    trusted = [
+        b"".join(file.content.value.split())
+        for file in host.original.value
+        if file.purpose is None and isinstance(file.content, Known)
+    ]
+    ours = ["".join(each.certificate.split()).encode() for each in inputs.recorded.authorities]
+    has_other_ca = bool(trusted and ours) and not any(x in y for x in ours for y in trusted)
+    return has_other_ca or name in expired_originals(inputs, Purpose.PEER)
 
 
 def expired_peer_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
