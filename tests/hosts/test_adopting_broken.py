@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from itertools import dropwhile
 from pathlib import Path
 
 import pytest
@@ -115,7 +116,10 @@ class Tutorial(Site):
         self.said = done.stderr
         print(self.said)
         self.write(done.stdout)
-        return [shlex.split(x) for x in re.findall(r"^ +etcdpilot (.*)$", self.said, re.MULTILINE)]
+        return [
+            shlex.split(x)
+            for x in re.findall(r"(?:^ +|: )etcdpilot (.*)$", self.said, re.MULTILINE)
+        ]
 
     def follow(self, command: Sequence[str], **more: object) -> None:
         is_restore = command[0] in ("restore", "recover") or "--new-ca" in command
@@ -254,7 +258,7 @@ def test_the_only_sound_member_recovers_the_others(three_hosts: Lab, tmp_path: P
     site.damage_database(site.hosts[0])
     site.hosts[1].run(f"rm -r {DEBIAN.data}")
     recovery, _ = site.adopt()
-    assert recovery[:2] == ["recover", "quorum"]
+    assert recovery == ["recover", "data"]
     site.follow(recovery)
     site.apply()
     assert site.is_repaired()
@@ -329,10 +333,13 @@ def test_a_cluster_with_authentication_is_adopted_also_without_its_password(
         site.adopt("--user", "root:wrong", code=6)
         site.adopt("--user", "root:secret")
     with_password = site.file.read_text() if needs_password else None
-    assert site.adopt() == [] and ("ETCDPILOT_PASSWORD" in site.said) is needs_password
+    assert (
+        site.adopt() == [["recover", "password"]][:needs_password]
+        and ("ETCDPILOT_PASSWORD" in site.said) is needs_password
+    )
     assert with_password in (None, site.file.read_text())
     site.stop()
-    (start,) = site.adopt()
+    *_, start = site.adopt()
     site.follow(start, env=PASSWORD if needs_password else {})
     site.follow(["restart"])
     assert site.is_repaired() and "secret" not in site.file.read_text()
@@ -393,3 +400,46 @@ def test_a_separate_wal_takes_part_in_every_repair(
     first.run(
         f"test ! -e {wal} && ls /fast/wal.*/*.wal /var/lib/etcd.*/wal/*.wal 2>&- | grep -q wal$"
     )
+
+
+@long
+def test_a_single_member_gets_the_new_address_of_its_machine(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    three_hosts.clean(2)
+    site, old = Tutorial(three_hosts, tmp_path, DEBIAN, 1), three_hosts.hosts[1].address
+    host = site.hosts[0]
+    site.stop()
+    host.run(
+        f"sed -i 's/{host.address}/{old}/g' /etc/default/etcd; systemctl start etcd", check=False
+    )
+    (update,) = site.adopt()
+    assert update == ["member", "update", "etcd-1", host.address]
+    site.follow(update)
+    assert site.is_repaired()
+
+
+@long
+@pytest.mark.parametrize("fault", ["expired", "no quorum"])
+def test_doctor_suggests_the_two_commands(fault: str, three_hosts: Lab, tmp_path: Path) -> None:
+    site = Tutorial(three_hosts, tmp_path, ETCDADM)
+    if fault == "expired":
+        site.stop()
+        site.expire()
+        site.start()
+    for host in site.hosts[1:] if fault == "no quorum" else ():
+        host.power_cut()
+
+    def suggested() -> list[list[str]]:
+        report = site.json_output("doctor", "--host", f"admin@{site.hosts[0].address}")
+        lines = [x["line"] for each in report["findings"] for x in each["commands"]]
+        print(*(each["remedy"] for each in report["findings"]), sep="\n")
+        return [shlex.split(x)[1:] for x in dropwhile(lambda x: " adopt " not in x, lines)]
+
+    until(suggested, 60)
+    adoption, repair, *_ = suggested()
+    assert sorted(adoption[1:4]) == [f"admin@{each.address}" for each in site.hosts]
+    assert adoption[4:] == [">", "cluster.yaml"]
+    site.write(site.run(*adoption[:4], "--etcd-dir", str(ETCD.directory)).stdout)
+    site.follow(repair)
+    assert site.has_its_keys()

@@ -117,7 +117,7 @@ def test_data_that_could_not_be_read_does_not_count_as_no_data() -> None:
         (({}, {}, DAMAGED), ["member replace n3"]),
         (({},), ["recover quorum --lost n2 --lost n3", "restore FILE --lost n2 --lost n3"]),
         (({}, NO_DATA, NO_DATA), ["recover quorum", "restore FILE"]),
-        (({}, DAMAGED), ["recover quorum --lost n2 --lost n3", "restore FILE --lost n3"]),
+        (({}, DAMAGED), ["recover data --lost n3", "restore FILE --lost n3"]),
         ((NO_DATA, NO_DATA, NO_DATA), ["restore FILE"]),
     ],
 )

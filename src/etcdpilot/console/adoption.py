@@ -9,6 +9,7 @@ from etcdpilot.libs import pem
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import clean, listed
+from etcdpilot.model.spec.users import ROOT
 from etcdpilot.workflows.adopting import Adoption
 
 
@@ -49,4 +50,7 @@ def login(adoption: Adoption) -> Advice:
         f"Authentication is enabled. The first change needs the password of {adoption.cluster.user}, and keeps it in "
         "the state directory:",
         Command.shell("export ETCDPILOT_PASSWORD=…"),
+        "If it is lost, set a new one once the cluster has a quorum: " + Command("recover password")
+        if adoption.cluster.user == ROOT
+        else "",
     )

@@ -183,6 +183,7 @@ def open_connection(
         from etcdpilot.state.adopted_login import how_to_give_password, passwords_of
 
         connection.if_refused = how_to_give_password(state, user)
+        connection.lacks_password = True
         if passwords_of(state, user):
             connection.log_in_as(user, partial(passwords_of, state, user))
     elif plain_before or not wanted.encrypted:  # a certificate says who we are only with TLS

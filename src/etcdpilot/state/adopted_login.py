@@ -36,8 +36,16 @@ def passwords_of(state: StateFolder, user: str) -> tuple[str, ...]:
 def how_to_give_password(state: StateFolder, user: str) -> Remedy:
     if kept_password(state, user):
         file = state.root / password_record(user).name
-        return Remedy(f"Write the password that {user} has in the cluster into {file}.")
+        return Remedy(
+            f"Write the password that {user} has in the cluster into {file}.", if_lost(user)
+        )
     return Remedy(
         f"Export the password of {user}, and run this again:",
         Command.shell("export ETCDPILOT_PASSWORD=…"),
+        if_lost(user),
     )
+
+
+def if_lost(user: str) -> Remedy:
+    new = Remedy("If the password is lost, set a new one:", Command("recover password"))
+    return new if user == ROOT else Remedy()

@@ -260,6 +260,7 @@ async def ask_members(
     connection = ClusterConnection(
         endpoints, trust, user=asked.user or None, password=asked.password
     )
+    connection.if_refused, connection.lacks_password = "Pass --user.", True
     try:
         return await ask(connection, DECIDING_SECONDS)
     finally:

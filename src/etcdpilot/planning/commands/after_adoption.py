@@ -9,6 +9,7 @@ from enum import Enum, auto
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import Crash, StartFault
@@ -29,6 +30,7 @@ class Condition(Enum):
     WAITS = auto()  # it runs, without a leader
     STOPPED = auto()
     CRASHES = auto()  # for another reason than its data
+    MOVED = auto()  # its machine has another address now
     DAMAGED = auto()
     EMPTY = auto()
     MISSING = auto()  # its host
@@ -68,6 +70,8 @@ def judged(adopted: AdoptedMember) -> tuple[Condition, str]:
         return Condition.EMPTY, f"has no data in {adopted.member.data}"
     if data.member_id and data.member_id != as_hex(adopted.entry.id):
         return Condition.EMPTY, f"has the data of a former member, {data.member_id}"
+    if crash is not None and has_moved(adopted, crash):
+        return Condition.MOVED, f"does not start: its machine has no address {address_of(adopted)}"
     if crash is not None:
         why = (crash.sentence or crash.line).removesuffix(".")
         spoiled = Condition.DAMAGED if crash.fault.spoils_data else Condition.CRASHES
@@ -75,6 +79,16 @@ def judged(adopted: AdoptedMember) -> tuple[Condition, str]:
     if adopted.member.runs:
         return Condition.WAITS, "runs, but does not serve clients"
     return Condition.STOPPED, "is stopped"
+
+
+def address_of(adopted: AdoptedMember) -> str:
+    return MemberUrl.parse(adopted.member.peer_urls[0]).host
+
+
+def has_moved(adopted: AdoptedMember, crash: Crash) -> bool:
+    """The user has reached its host at another address than the one that it cannot listen on."""
+    old, new = address_of(adopted), adopted.member.login.host
+    return crash.fault is StartFault.PORT and "cannot assign" in crash.line and old != new
 
 
 def crash_of(reading: MemberReading) -> Crash | None:
@@ -97,7 +111,7 @@ def next_steps(
 ) -> Remedy:
     """Empty if all members work. `on_nodes`: kubeadm renews the certificates, and keeps its CA."""
     voters = [each for each in members if each.is_voter]
-    able = (Condition.WORKS, Condition.WAITS, Condition.STOPPED, Condition.CRASHES)
+    able = (Condition.WORKS, Condition.WAITS, Condition.STOPPED, Condition.CRASHES, Condition.MOVED)
     can_work = Quorum(len(voters), sum(each.condition in able for each in voters)).holds
     needs_new_ca = cluster.ca_key_lost or any(each.purpose is None for each in expired)
     needs_new_ca = needs_new_ca and not on_nodes
@@ -118,7 +132,12 @@ def with_quorum(
     """Enough members have their data. A replacement first starts those that are stopped."""
     if expired:
         yield rescue(new_ca=new_ca)
-    elif crashing := named(members, Condition.CRASHES):
+    elif len(members) == 1 and members[0].condition is Condition.MOVED:
+        yield Remedy(
+            "Give it the new address:",
+            Command("member update {} {}", members[0].name, members[0].host),
+        )
+    elif crashing := named(members, Condition.CRASHES, Condition.MOVED):
         yield Remedy(f"To see what keeps {listed(crashing)} from starting:", Command("doctor"))
     elif (stopped := named(members, Condition.STOPPED)) and not named(members, *WITHOUT_DATA):
         yield Remedy(f"Start {listed(stopped)}:", Command("apply"))
