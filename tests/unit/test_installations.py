@@ -1,9 +1,9 @@
 """Finding the etcd of kubeadm, k3s, RKE2 and k0s in their files, on this machine and with the
 script for hosts, and the advice for each."""
 
+import asyncio
 import shlex
 import subprocess
-from concurrent.futures import Future
 from pathlib import Path
 
 import pytest
@@ -40,15 +40,16 @@ class ScriptBelow(RemoteMachine):
         super().__init__(SshLogin("node"), None, MENTIONS.pattern)
         self.root, self.scripts = str(root), 0
 
-    def _run(self, doing, script, mark, pattern, *paths):
+    def _require(self, paths):
+        asyncio.run(self.fetch(paths))
+
+    async def _script(self, doing, script, mark, pattern, *paths):
         for top in (" /etc/", " /usr/", " /lib/"):
             script = script.replace(top, f" {self.root}{top[1:]}")
         words = ["sh", "-c", script, "sh", mark, pattern, *(self.root + each for each in paths)]
         printed = subprocess.run(words, capture_output=True, check=True, timeout=60).stdout
         self.scripts += 1
-        done = Future()
-        done.set_result(printed.replace((mark + self.root).encode(), mark.encode()))
-        return done
+        return printed.replace((mark + self.root).encode(), mark.encode())
 
 
 @pytest.fixture(params=[lambda root: LocalMachine(str(root)), ScriptBelow], ids=["here", "host"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.etcd.endpoints import Endpoint
@@ -9,8 +10,11 @@ from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.spec.managers import Manager
+from etcdpilot.model.state.adoptable import with_hosts
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.observing.own_machine import find_own_etcds, members_at
+
+REPAIRS = ("restore", "recover quorum", "recover data", "pki rescue")
 
 
 def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
@@ -76,10 +80,17 @@ def refuse_external(file: Path, access: ClientAccess | None, command_path: str) 
 def name_own_etcd(missing: SpecError, command_path: str) -> None:
     """If there is no cluster file, but something else runs an etcd here, the user means that one.
     A new cluster would not help."""
-    found = find_own_etcds()
+    found, command = find_own_etcds(), command_path.partition(" ")[2]
+    again = replace(Command.recorded(command), again=True)
     if not found:
+        if command in REPAIRS:
+            missing.advice = Remedy(
+                "If etcdpilot manages the cluster, name its file with -f. For any other cluster, also a broken one:",
+                Command("adopt HOST… > cluster.yaml"),
+                again,
+            )
         return
-    command, manager = command_path.partition(" ")[2], found[0].manager
+    manager = found[0].manager
     missing.why = (
         f"{manager.name} manages the etcd of this machine ({found[0].where}). "
         f"{mention(command)} is for clusters that etcdpilot manages."
@@ -90,8 +101,11 @@ def name_own_etcd(missing: SpecError, command_path: str) -> None:
         "To create another cluster on this machine:",
         Command("up"),
     )
-    missing.advice = Remedy(
-        instead_of(command, manager, has_file=False),
-        adoption if manager.can_be_adopted else "",
-        "For another cluster, name its file with -f.",
+    steps = Remedy(
+        instead_of(command, manager, has_file=False), adoption if manager.can_be_adopted else ""
     )
+    if manager.can_be_adopted and command in REPAIRS:
+        is_alone = "," not in found[0].options.get("initial-cluster", "")
+        by_hand = Remedy("Or by hand.", instead_of(command, manager, has_file=False))
+        steps = Remedy(manager.through_adoption(again), by_hand if is_alone else "")
+    missing.advice = Remedy(with_hosts(steps, found), "For another cluster, name its file with -f.")

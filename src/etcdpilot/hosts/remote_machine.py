@@ -18,10 +18,11 @@ from typing import Any, TypeVar
 
 import asyncssh
 
-from etcdpilot.hosts.login import SshLogin
+from etcdpilot.hosts.login import SSH_PORT, SshLogin
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost, pump
 from etcdpilot.hosts.this_machine import LARGEST, UNITS
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.locks import printable
 
 Value = TypeVar("Value")
@@ -82,6 +83,7 @@ class SentFiles:
     with the first files."""
 
     is_remote = True
+    login: HostArgument | None = None
 
     def __init__(self, host: SshHost, units: str, name: str) -> None:
         self.host, self._units, self.name = host, units, name
@@ -147,7 +149,8 @@ class RemoteMachine(SentFiles):
 
     def __init__(self, login: SshLogin, thread: SshThread, units: str, name: str = "") -> None:
         super().__init__(SshHost(login.host, login), units, name or login.host)
-        self._thread = thread
+        port = 0 if login.port == SSH_PORT else login.port
+        self._thread, self.login = thread, HostArgument("", login.user, login.host, port)
         self._carrying: set[asyncio.Task[None]] = set()
 
     def _require(self, paths: list[str]) -> None:

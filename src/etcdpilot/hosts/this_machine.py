@@ -8,6 +8,7 @@ import stat
 from collections.abc import Iterable, Iterator
 
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.installed import THIS_MACHINE
 
 # The first directory counts.
@@ -25,6 +26,7 @@ class LocalMachine:
     """`root`: where its paths begin."""
 
     name, is_remote = THIS_MACHINE, False
+    login: HostArgument | None = None
 
     def __init__(self, root: str = "") -> None:
         self._root = root.rstrip("/")

@@ -69,6 +69,8 @@ class Selection:
         without -f, it would change the cluster of ./cluster.yaml.
         """
         names = {verb, verb.partition(" ")[0]}
+        if verb == "adopt" and self.identity:
+            return [("--identity", self.identity)]
         if names & TAKE_NO_CLUSTER or {"-f", "--endpoints", "--help"}.intersection(own):
             return []
         options = {"-f": self.file, "--state": "" if verb == "dashboard" else self.state}

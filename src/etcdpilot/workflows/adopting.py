@@ -51,7 +51,6 @@ from etcdpilot.planning.commands.adoption import (
     MemberReading,
     MissingHost,
     identify,
-    spelled,
 )
 from etcdpilot.planning.commands.after_adoption import (
     MemberCondition,
@@ -254,7 +253,7 @@ async def ask_members(
         near = "127.0.0.1" if listening.host in ("0.0.0.0", "::") else listening.host
         host = hosts[member.login] if member.is_read else next(iter(hosts.values()))
         port = await host.tunnel(near, listening.port)
-        endpoints[spelled(member.login)] = Endpoint(
+        endpoints[member.login.spelled] = Endpoint(
             "127.0.0.1", port, listening.scheme == "https", url.host, str(url)
         )
     connection = ClusterConnection(
@@ -271,7 +270,7 @@ async def reading_of(
     host: SshHost, member: FoundMember, observed: EtcdObservation
 ) -> MemberReading:
     """The data of a member that answers is not read."""
-    status = observed.status(spelled(member.login))
+    status = observed.status(member.login.spelled)
     reading = MemberReading(member, certificates=await certificates_of(host, member))
     if isinstance(status, Known):
         reading = replace(reading, release=status.value.version, status=status.value)
@@ -306,7 +305,7 @@ async def require_all_that_work(
     answering = [
         each.member
         for each in unnamed
-        if isinstance(status := observed.status(spelled(each.member.login)), LoginRefused)
+        if isinstance(status := observed.status(each.member.login.spelled), LoginRefused)
         or (
             isinstance(status, Known)
             and status.value.member_id == each.entry.id
@@ -315,7 +314,7 @@ async def require_all_that_work(
     ]
     if answering:
         names = listed(tuple(f"{quoted(x.name)} ({x.peer_urls[0]})" for x in answering))
-        logins = [*asked.hosts, *(spelled(each.login) for each in answering)]
+        logins = [*asked.hosts, *(each.login.spelled for each in answering)]
         raise Refused(
             f"The cluster has more members: {names}.",
             why="The cluster file must say how each member runs, so their hosts are needed too.",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.addresses import bracketed
 
 
 class HostKeys(Enum):
@@ -32,3 +33,10 @@ class HostArgument:
     user: str
     host: str
     port: int
+
+    @property
+    def spelled(self) -> str:
+        """As it is typed."""
+        place = f"{bracketed(self.host)}:{self.port}" if self.port else self.host
+        named = f"{self.name}=" if self.name else ""
+        return f"{named}{self.user}@{place}" if self.user else f"{named}{place}"

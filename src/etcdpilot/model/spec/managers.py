@@ -156,6 +156,15 @@ class Manager:
         """If the quorum is lost for good."""
         return Remedy(BACKUP_FIRST, self.restoring)
 
+    def through_adoption(self, repair: Command) -> Remedy:
+        """`with_hosts` fills in the hosts, where they are known."""
+        return Remedy(
+            "On a machine that reaches the hosts with SSH, in a directory without a cluster file, describe the "
+            "cluster. That changes nothing. Then let etcdpilot do it:",
+            Command("adopt HOST… > cluster.yaml"),
+            replace(repair, selects=False),
+        )
+
     def steps_for(self, command: Command) -> Remedy | None:
         """What takes the place of a command of etcdpilot. None if it works as it is."""
         if not self.owns_members or not command.selects:  # that is one of its own steps

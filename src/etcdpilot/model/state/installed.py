@@ -10,6 +10,7 @@ from typing import Protocol
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, ShellSyntax
+from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.managers import PLAIN, Manager
 
 THIS_MACHINE = "this machine"
@@ -20,6 +21,7 @@ class MachineAccess(Protocol):
 
     name: str
     is_remote: bool
+    login: HostArgument | None  # as the user has typed it; None for this machine
 
     def expect(self, paths: Iterable[str]) -> None:
         """These will be read, so a host sends them at once. Folders end with a slash."""

@@ -111,15 +111,8 @@ def identify(
 
 
 def adopt_only(readings: Sequence[MemberReading], remark: str = "") -> Command:
-    hosts = [spelled(each.member.login) for each in readings]
+    hosts = [each.member.login.spelled for each in readings]
     return Command("adopt {} > cluster.yaml", hosts, remark=remark, again=True)
-
-
-def spelled(login: HostArgument) -> str:
-    """As it is typed."""
-    place = f"{bracketed(login.host)}:{login.port}" if login.port else login.host
-    named = f"{login.name}=" if login.name else ""
-    return f"{named}{login.user}@{place}" if login.user else f"{named}{place}"
 
 
 def hosts_of(readings: Sequence[MemberReading]) -> str:

@@ -21,7 +21,6 @@ from etcdpilot.planning.commands.adoption import (
     AdoptedMember,
     FoundIdentity,
     MemberReading,
-    spelled,
 )
 
 
@@ -186,7 +185,7 @@ def rescue(*, new_ca: bool) -> Remedy:
 
 
 def with_ca_key(cluster: AdoptedCluster) -> Remedy:
-    hosts = [spelled(each.login) for each in cluster.members if each.is_read]
+    hosts = [each.login.spelled for each in cluster.members if each.is_read]
     return Remedy(
         "The CA key was not found on the hosts. If you have it, clients can keep their certificates. Begin again:",
         Command("adopt {} --ca-key FILE > cluster.yaml", hosts, again=True),
