@@ -35,6 +35,7 @@ ANSWER_SECONDS, DECIDING_SECONDS = 0.7, 3.0
 CROSSINGS, LONGEST_SECONDS = 8, 6.0
 LOGIN_SECONDS = 2.0  # etcd makes checking a password slow on purpose
 NO_USER = "user name is empty"
+UNKNOWN_USER = "user name not found"  # that of a certificate
 SILENT = Unknown(NoAnswer.SILENT.value, kind=NoAnswer.SILENT)
 HIDDEN_BY_PROXY = Unknown("a gRPC proxy answers with a list of its own")
 
@@ -265,11 +266,15 @@ async def status_then_read(
     return (not has_user and without_password(connection)) or Known(answer)
 
 
+def wants_user(message: str) -> bool:
+    return NO_USER in message or UNKNOWN_USER in message
+
+
 def denial(cause: str, connection: ClusterConnection) -> Unknown:
     """`cause`: etcd's message. Other refusals, such as of an old token, pass by themselves."""
     if connection.if_refused and "authentication failed" in cause:
         return LoginRefused("it refuses the password of root", connection.if_refused)
-    if connection.if_refused and NO_USER in cause and not connection.user:
+    if connection.if_refused and wants_user(cause) and not connection.user:
         return LoginRefused("it wants the password of root", connection.if_refused)
     return Unknown(cause)
 
@@ -325,7 +330,7 @@ async def read_a_key(pinned: CoreClient, within: float) -> bool:
     try:
         await pinned.kv.get("etcdpilot", timeout=within)
     except Denied as error:
-        return NO_USER not in error.text
+        return not wants_user(error.text)
     return True
 
 

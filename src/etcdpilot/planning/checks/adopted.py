@@ -58,6 +58,8 @@ def comparable(wanted: ClusterSpec, options: Mapping[str, str]) -> dict[str, str
     ignored = OF_ETCDPILOT if wanted.tls.issuer.issues_here else OF_ETCDPILOT - CERTIFICATES
     if wanted.adopted is not None and not wanted.adopted.client_certificates:
         ignored |= {"trusted-ca-file", "peer-trusted-ca-file"}
+    if all(url.startswith("http:") for each in wanted.members for url in each.listen_peer_urls):
+        ignored |= {name for name in CERTIFICATES if name.startswith("peer-")}
     if wanted.auth is not None and wanted.auth.enabled:
         # Without it, etcd takes no user from a certificate, and would lock etcdpilot out.
         ignored -= {"client-cert-auth"}

@@ -87,7 +87,7 @@ def address_of(adopted: AdoptedMember) -> str:
 def has_moved(adopted: AdoptedMember, crash: Crash) -> bool:
     """The user has reached its host at another address than the one that it cannot listen on."""
     old, new = address_of(adopted), adopted.member.login.host
-    return crash.fault is StartFault.PORT and "cannot assign" in crash.line and old != new
+    return "cannot assign requested address" in crash.line and old != new
 
 
 def crash_of(reading: MemberReading) -> Crash | None:
