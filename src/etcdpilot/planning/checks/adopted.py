@@ -84,14 +84,24 @@ def expired_originals(inputs: PlanningInput, *purposes: Purpose) -> tuple[str, .
     )
 
 
-def has_missed_a_rescue(inputs: PlanningInput, name: str) -> bool:
-    """Whether a member is down with the certificates of its adoption, and the others work with
-    ones that it cannot connect to. Its host was missing when they got them."""
+def cannot_start_as_found(inputs: PlanningInput, name: str) -> bool:
+    """Whether a member that is down needs the files of etcdpilot to come back."""
     wanted, members = inputs.wanted, inputs.observed.membership
-    host = inputs.observed.reachable[name]
-    if not (wanted.issues_certificates and is_as_found(wanted, host) and members.quorum.holds):
+    if wanted.abilities.follows_manager or members.state_of(name) is not MemberState.DOWN:
         return False
-    if members.state_of(name) is not MemberState.DOWN or not isinstance(host.original, Known):
+    moves_alone = members.voters == {name} and any(
+        old.name == name and old.listen_peer_urls != wanted.member(name).listen_peer_urls
+        for old in wanted.before
+    )
+    as_found = is_as_found(wanted, inputs.observed.reachable[name])
+    return as_found and (moves_alone or has_missed_a_rescue(inputs, name))
+
+
+def has_missed_a_rescue(inputs: PlanningInput, name: str) -> bool:
+    """Whether the others work with certificates that it cannot connect to. Its host was missing
+    when they got them."""
+    host, works = inputs.observed.reachable[name], inputs.observed.membership.quorum.holds
+    if not (inputs.wanted.issues_certificates and works and isinstance(host.original, Known)):
         return False
     trusted = [
         b"".join(file.content.value.split())

@@ -16,7 +16,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.steps.member_steps import MoveLeader, UpdateMember
 from etcdpilot.model.steps.steps import InstallBinaries, MoveData, Step, StopMembers, WriteFiles
-from etcdpilot.planning.checks.adopted import has_missed_a_rescue, is_as_found
+from etcdpilot.planning.checks.adopted import cannot_start_as_found, is_as_found
 from etcdpilot.planning.checks.certificates import authority_steps
 from etcdpilot.planning.checks.data import data_elsewhere, lost_data
 from etcdpilot.planning.checks.files import all_changes, without
@@ -72,7 +72,7 @@ def change(before: PlanningInput) -> Iterator[Step]:
         for name, each in changes.items()
         if name in reasons
         or not is_as_found(wanted, observed.reachable[name])
-        or has_missed_a_rescue(before, name)
+        or cannot_start_as_found(before, name)
     }
 
     yield from authority_steps(before)
@@ -221,7 +221,7 @@ def start_stopped_members(
                 platform_of(wanted).data_place(wanted.member(name)),
                 because="the cluster file names this directory",
             )
-    if adopted := tuple(name for name in silent if has_missed_a_rescue(inputs, name)):
+    if adopted := tuple(name for name in silent if cannot_start_as_found(inputs, name)):
         yield InstallBinaries(adopted, str(wanted.version))
     if silent:
         yield WriteFiles(
