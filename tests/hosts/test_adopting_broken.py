@@ -160,6 +160,7 @@ def test_a_stopped_cluster_of_every_layout_gets_the_file_of_the_running_one(
         clear(site.hosts)
 
 
+@long
 def test_a_stopped_cluster_is_started_and_its_damaged_member_replaced(
     three_hosts: Lab, tmp_path: Path
 ) -> None:
@@ -271,7 +272,8 @@ EXPIRED = {
 }
 
 
-@pytest.mark.parametrize("case", list(EXPIRED)[: None if LONG else 1])
+@long
+@pytest.mark.parametrize("case", EXPIRED)
 def test_expired_certificates_are_replaced(case: str, three_hosts: Lab, tmp_path: Path) -> None:
     layout, ca_too, command = EXPIRED[case]
     site = Tutorial(three_hosts, tmp_path, layout)

@@ -218,7 +218,7 @@ def run_etcdctl(chosen: SelectedCluster, arguments: Sequence[str]) -> NoReturn:
     settings = leave_to_user(
         client_environment(target, chosen.wanted.version, use_v2=use_v2), arguments
     )
-    if not chosen.wanted.encrypted:
+    if not chosen.wanted.encrypted or chosen.wanted.adopted is not None:
         import asyncio
 
         settings |= asyncio.run(root_login(chosen, arguments))
