@@ -140,5 +140,6 @@ def test_without_a_quorum_the_advice_leads_to_adopt(cluster: Kubeadm) -> None:
 
     refusal = node.run("etcdpilot recover quorum", check=False).stderr
     for advice in (refusal, others_on(node)[0]["remedy"]):
-        assert printed(advice, "adopt") == "etcdpilot adopt HOST… > cluster.yaml"
+        adoption = printed(advice, "adopt")
+        assert node.address in adoption.split() and adoption.endswith(" > cluster.yaml")
         assert printed(advice, "recover quorum") == "etcdpilot recover quorum"

@@ -28,7 +28,7 @@ def with_adoption(findings: Iterable[Finding], evidence: ClusterEvidence) -> Ite
         remedy = finding.remedy
         if expired and finding is expired[0]:
             rescue = evidence.manager.through_adoption(repair)
-            remedy = Remedy(rescue, "Or by hand: " + Remedy(remedy))
+            remedy = Remedy(remedy, "Or replace all certificates at once.", rescue)
         yield replace(finding, remedy=with_hosts(remedy, evidence.installed, peers))
 
 
