@@ -11,8 +11,9 @@ import pytest
 from lab.forking import ETCDPILOT
 from lab.probes import until
 from tests.extent import LONG
-from tests.hosts.foreign_layouts import DEBIAN, ROLE, build
+from tests.hosts.foreign_layouts import DEBIAN, KUBESPRAY, ROLE, build
 from tests.hosts.site import ETCD, Site, pid
+from tests.hosts.test_adopting_broken import Tutorial
 
 pytestmark = pytest.mark.timeout(400)
 SECOND = "10.77.0.201"
@@ -117,6 +118,8 @@ def test_the_only_member_follows_its_machine_to_a_new_address(lab, tmp_path):
     finally:
         lab.remove_additional_addresses()
     host.run("systemctl restart --no-block etcd")
+    until(lambda: "cannot assign" in host.journal("etcd"), 60)
+    assert "`listen-peer-urls`" in site.run("doctor", "--host", host.address, code=1).stdout
     assert "member update etcd-0" in site.run("doctor", code=1).stdout
 
     site.run("member", "update", "etcd-0", host.address, "--yes")
@@ -124,3 +127,29 @@ def test_the_only_member_follows_its_machine_to_a_new_address(lab, tmp_path):
     assert "value" in site.run("kv", "get", "kept").stdout
     assert SECOND not in site.run("member", "list").stdout
     assert site.has_nothing_to_do()
+
+
+@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+@pytest.mark.parametrize("layout", [KUBESPRAY, DEBIAN], ids=lambda x: x.name)
+def test_two_commands_set_the_password_of_a_cluster_of_others(lab, tmp_path, layout):
+    lab.clean(1)
+    site = Tutorial(lab, tmp_path, layout, 1)
+    site.enable_authentication()
+    site.adopt()
+    assert "etcdpilot recover password" in site.said
+
+    site.run("recover", "password", "--yes", timeout=300)
+
+    assert site.is_repaired() and site.has_nothing_to_do()
+
+
+@pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
+def test_two_commands_get_rid_of_a_voter_that_never_started(lab, tmp_path):
+    lab.clean(1)
+    site = Tutorial(lab, tmp_path, DEBIAN, 1)
+    assert site.etcdctl(f"member add second --peer-urls http://{SECOND}:2380")
+    until(lambda: not site.etcdctl("get a"), 60)
+
+    site.follow(site.adopt()[0])
+
+    assert site.has_its_keys() and site.ctl("put", "new", "value")

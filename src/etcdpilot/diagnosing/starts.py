@@ -268,8 +268,19 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
     )
 
 
+def readdressing(crash: Crash, member: FailedMember) -> str:
+    """Empty unless its machine lacks an address."""
+    if "cannot assign requested address" not in crash.line or not crash.values:
+        return ""
+    old = crash.values[0].rpartition(":")[0]
+    names = tuple(f"`{name}`" for name, urls in member.asked.options.items() if f"//{old}:" in urls)
+    return f"replace {old} with an address of the machine in {listed(names)}." if names else ""
+
+
 def correcting(crash: Crash, member: FailedMember) -> str:
     where = f"{on_host(member)}, in {member.asked.where} or a file that it names,"
+    if change := readdressing(crash, member):
+        return f"{where} {change} With TLS, its certificates need the new address too."
     if "flag provided but not defined" not in crash.line or not crash.values:
         return f"{where} correct the option that this line names."
     name, known = crash.values[0], option(crash.values[0])
