@@ -38,6 +38,9 @@ def test_a_host_starts_its_member_again_if_the_command_is_killed(lab, tmp_path):
     site = locked_out(lab, tmp_path, 3 if LONG else 1)
     host = lab.hosts[-1]
     before = pid(host)
+    host.run(
+        "systemd-run -q --unit client -p Requires=etcd.service -p After=etcd.service sleep 999"
+    )
     command = [ETCDPILOT, "-f", str(site.file), "recover", "password", "--yes"]
     running = lab.start(command, stdout=subprocess.DEVNULL)
     until(lambda: running.poll() is not None or pid(host) != before, 120)
@@ -49,6 +52,7 @@ def test_a_host_starts_its_member_again_if_the_command_is_killed(lab, tmp_path):
     site.run("recover", "password", "--yes")
 
     assert "value" in site.run("kv", "get", "kept").stdout
+    assert host.show("client", "ActiveState") == "active"
     assert host.output_of("find /var/lib/etcd ! -user etcd") == ""
     assert site.has_nothing_to_do()
 
@@ -107,7 +111,8 @@ def test_the_printed_commands_remove_a_voter_that_never_started(lab, tmp_path, l
     assert "value" in site.run("kv", "get", "kept", *selection).stdout
 
 
-def test_the_only_member_follows_its_machine_to_a_new_address(lab, tmp_path):
+@pytest.mark.parametrize("has_restarted", [False, True] if LONG else [False])
+def test_the_only_member_follows_its_machine_to_a_new_address(lab, tmp_path, has_restarted):
     lab.clean(1)
     host = lab.hosts[0]
     lab.add_second_address(host, SECOND)
@@ -117,10 +122,11 @@ def test_the_only_member_follows_its_machine_to_a_new_address(lab, tmp_path):
         site.run("kv", "put", "kept", "value")
     finally:
         lab.remove_additional_addresses()
-    host.run("systemctl restart --no-block etcd")
-    until(lambda: "cannot assign" in host.journal("etcd"), 60)
-    assert "`listen-peer-urls`" in site.run("doctor", "--host", host.address, code=1).stdout
-    assert "member update etcd-0" in site.run("doctor", code=1).stdout
+    if has_restarted:
+        host.run("systemctl restart --no-block etcd")
+        until(lambda: "cannot assign" in host.journal("etcd"), 60)
+        assert "`listen-peer-urls`" in site.run("doctor", "--host", host.address, code=1).stdout
+        assert "member update etcd-0" in site.run("doctor", code=1).stdout
 
     site.run("member", "update", "etcd-0", host.address, "--yes")
 

@@ -33,7 +33,7 @@ wait "$etcd" 2>/dev/null
 
 # $1 the unit, $2 its process, $3 to $5 the CA, the certificate and its key, $6 the directory in
 # which it runs; then the command. The stand-in has the user and the groups of that process, and can
-# read its files, but not replace them.
+# read its files, but not replace them. Units that require the member's are not stopped with it.
 IN_PLACE_OF_UNIT = (
     rf"""
 unit=$1 status=/proc/$2/status directory=$6
@@ -53,7 +53,7 @@ for word; do
     case $word in --*={PLACE}/*) word=${{word%%=*}}=$place/${{word#*={PLACE}/}} ;; esac
     set -- "$@" "$word"
 done
-systemctl stop -- "$unit" </dev/null || exit
+systemctl stop --job-mode=ignore-dependencies -- "$unit" </dev/null || exit
 set -- "$place" chroot --userspec="$user:$group" --groups="${{groups:-$group}}" / \
     env -i PATH="$PATH" sh -c 'cd -- "$0" && exec env "$@"' "$directory" "$@"
 """

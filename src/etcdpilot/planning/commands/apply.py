@@ -41,6 +41,7 @@ from etcdpilot.planning.commands.starting import (
     STARTS_FIRST,
     at_old_addresses,
     before_member_list,
+    opt_outs_of_a_move,
     start_plan,
     would_not_meet,
 )
@@ -129,7 +130,8 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
     needs_all_hosts = not formed or not observed.reachable
     if needs_all_hosts and (unseen := tuple(unreachable_refusals(wanted.names, observed))):
         return plan_of(inputs, refusals=unseen)
-    found = plan_of(inputs, steps, last_refusals(inputs, steps, waived), warnings(inputs, steps))
+    last, without = last_refusals(inputs, steps, waived), opt_outs_of_a_move(inputs)
+    found = plan_of(inputs, steps, last, warnings(inputs, steps), without=without)
     if WHOLE in waived and not found.refusals:
         found = before_other_removals(without_repetition(changing), inputs) or found
     found = before_member_list(repair_first(found, inputs), inputs)

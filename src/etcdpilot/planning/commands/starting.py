@@ -22,7 +22,7 @@ from etcdpilot.planning.checks.adopted import is_as_found
 from etcdpilot.planning.checks.certificates import operator_due
 from etcdpilot.planning.checks.data import data_refusals, lost_warnings
 from etcdpilot.planning.checks.files import all_changes
-from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, plan_of
+from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, OptOuts, plan_of
 from etcdpilot.planning.checks.last_runs import behind, files_as_they_were, missing_release_refusals
 from etcdpilot.planning.checks.lifetimes import renewals_of_leaving
 from etcdpilot.planning.checks.versions import install_steps
@@ -71,6 +71,12 @@ def would_not_meet(inputs: PlanningInput) -> bool:
         and not observed.quorum.holds
         and len(staying) <= len(observed.voters) // 2
     )
+
+
+def opt_outs_of_a_move(inputs: PlanningInput) -> OptOuts:
+    """A process outlives the address on which it listens."""
+    why = "The only voter cannot get another address without an interruption."
+    return {"stopped majority": why} if moves_alone(inputs) else {}
 
 
 def before_member_list(plan: Plan, inputs: PlanningInput) -> Plan:
