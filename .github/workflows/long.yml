@@ -20,6 +20,7 @@ jobs:
           - faults-changes SHARE=2/3
           - faults-changes SHARE=3/3
           - faults-locks
+          - faults-salvage
           - faults-parsers
           - faults-simulation
           - faults-sequences

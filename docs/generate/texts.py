@@ -44,7 +44,8 @@ VARIABLES = {
 EXIT_CODES = {
     0: "Done, or healthy.",
     1: "`status`, `health` and other commands that check something: a check failed. A change: its steps are done, "
-    "but the cluster is not healthy yet, for example because a member was down before.",
+    "but the cluster is not healthy yet, for example because a member was down before. "
+    "`recover data PATH`: the snapshot is written, but may lack something.",
     2: "The cluster file or the command line is wrong. Nothing was changed.",
     3: "Refused: the change would break a [promise](../guide/promises.md), somebody declined it, or another "
     "command is changing the cluster.",

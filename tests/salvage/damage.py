@@ -171,6 +171,18 @@ class DamagedCopy:
             file.write(older[span])
         self.is_state_before_complete = False
 
+    def older_last_leaf(self) -> None:
+        """The same, where nothing in the file shows it: the leaf only has one record less."""
+        page = self.layout.leaves[-1][0]
+        with self.database.open("r+b") as file:
+            content = os.pread(file.fileno(), 1 << 20, page * PAGE)
+            _, _, count, overflow = struct.unpack_from("<QHHI", content)
+            *kept, _ = struct.iter_unpack("<4I", content[16 : 16 + 16 * count])
+            texts = content[16 + 16 * count :][: sum(key + value for _, _, key, value in kept)]
+            elements = [struct.pack("<4I", 0, at - 16, key, value) for _, at, key, value in kept]
+            older = b"".join((struct.pack("<QHHI", page, 2, count - 1, overflow), *elements, texts))
+            os.pwrite(file.fileno(), older.ljust((overflow + 1) * PAGE, b"\0"), page * PAGE)
+
     def cut(self) -> None:
         size = int(self.layout.size * self.chance.choice([0.99, 0.9, 0.5, self.chance.random()]))
         os.truncate(self.database, size - size % self.chance.choice([1, PAGE]))

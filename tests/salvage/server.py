@@ -20,8 +20,8 @@ from tests.local.raw_etcd import Binaries, RawMember, free_ports
 
 PASSWORD = "secret"
 EVERY_KEY = {"key": b"\0", "range_end": b"\0"}
-SERVICES = {"Lease": "Lease", "User": "Auth", "Role": "Auth", "Auth": "Auth"}
-MAINTENANCE = ("Alarm", "Defragment", "HashKV", "Snapshot")
+SERVICES = {"Lease": "Lease", "User": "Auth", "Role": "Auth", "Auth": "Auth", "Member": "Cluster"}
+MAINTENANCE = ("Alarm", "Defragment", "HashKV", "Snapshot", "Status")
 FLAGS = ("--bcrypt-cost=4", "--snapshot-count=300", "--auth-token-ttl=3600")
 Stored = tuple[bytes, int, int, int, int]  # value, create and mod revision, version, lease
 
@@ -46,7 +46,11 @@ def stored(kv: Any) -> Stored:
 
 class Session:
     def __init__(self, url: str) -> None:
-        options = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
+        options = [
+            ("grpc.max_reconnect_backoff_ms", 200),
+            ("grpc.initial_reconnect_backoff_ms", 100),
+        ]
+        options += [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
         self.channel = grpc.insecure_channel(url.removeprefix("http://"), options)
         self.tokens: dict[str, str] = {}
 
@@ -132,11 +136,11 @@ def path_of(method: str) -> str:
 
 @contextmanager
 def running(
-    binaries: Binaries, folder: Path, snapshot: Path | None = None
+    binaries: Binaries, folder: Path, snapshot: Path | None = None, more: tuple[str, ...] = ()
 ) -> Iterator[tuple[RawMember, Session]]:
     """With its data in a.etcd. It ends as in a crash."""
     folder.mkdir(parents=True, exist_ok=True)
-    member = RawMember("a", binaries, folder, *free_ports(2), None, FLAGS)
+    member = RawMember("a", binaries, folder, *free_ports(2), None, (*FLAGS, *more))
     cluster = f"a={member.peer_url}"
     if snapshot is not None:
         tool = [binaries.etcdutl or binaries.etcdctl, "snapshot", "restore", snapshot, "--name=a"]

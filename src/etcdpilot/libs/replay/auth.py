@@ -88,6 +88,20 @@ class AuthTables:
         if self._changes[kind](request):
             self.revision += 1
 
+    def take_back(self, kind: str, request: Parsed) -> None:
+        """Undo a grant or a revocation, as far as the request tells what was before."""
+        match kind:
+            case "user_grant":
+                self._take_role(request.name, request.role)
+            case "user_revoke":
+                self._grant_role(request)
+            case "role_grant":
+                keys = {"key": request.permission.key, "range_end": request.permission.range_end}
+                self._revoke_permission(MESSAGES["RoleRevoke"](name=request.name, **keys))
+            case "role_revoke":
+                keys = {"kind": READ_AND_WRITE, "key": request.key, "range_end": request.range_end}
+                self._grant_permission(MESSAGES["RoleGrant"](name=request.name, permission=keys))
+
     def _ranges(self, roles: list[bytes], kind: int) -> Iterator[tuple[bytes, bytes | None]]:
         for role in filter(None, map(self._role, roles)):
             for each in role.permissions:

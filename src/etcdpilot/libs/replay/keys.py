@@ -53,6 +53,9 @@ class KeysBefore(Protocol):
 
     revision: int
 
+    @property
+    def lacks_changes(self) -> bool: ...
+
     def within(self, keys: KeyRange) -> tuple[list[LiveKey], bool]: ...
 
     def leased(self, lease: int) -> tuple[list[LiveKey], bool]: ...
@@ -205,6 +208,6 @@ class OutcomeBuilder:
         wanted = getattr(compare, name)
         if wanted and compare.target != LEASE:  # with 0, it only asks whether the key exists
             is_sure &= not any(each.doubt for each in found)
-        if not is_sure and wanted and compare.result == EQUAL:
+        if not is_sure and self._view.lacks_changes and wanted and compare.result == EQUAL:
             return True, False  # clients compare with what they have just read
         return all(fits(getattr(each, name), wanted) for each in found or [ABSENT]), is_sure

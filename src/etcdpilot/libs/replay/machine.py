@@ -84,6 +84,10 @@ def lease_key(lease: int) -> bytes:
     return lease.to_bytes(8, "big", signed=True)
 
 
+def lease_record(lease: int, ttl: int) -> bytes:
+    return bytes(MESSAGES["Lease"](id=lease, ttl=ttl).SerializeToString())
+
+
 def parts_of(kind: str, request: Parsed) -> list[Part]:
     return list(operations_in(request)) if kind == "txn" else [(0, kind, request)]
 
@@ -175,8 +179,7 @@ class StateMachine:
     def _grant(self, request: Parsed) -> None:
         if self._alarms or not request.id or request.ttl > LONGEST_TTL:
             return
-        lease = MESSAGES["Lease"](id=request.id, ttl=request.ttl)
-        self._leases.setdefault(lease_key(request.id), lease.SerializeToString())
+        self._leases.setdefault(lease_key(request.id), lease_record(request.id, request.ttl))
         self.unsure.leases.discard(request.id)
 
     def _checkpoint(self, times: Iterable[Parsed]) -> None:
@@ -194,11 +197,10 @@ class StateMachine:
         if self._allows(header, self._lease_access(lease, header, change.outcome), change.outcome):
             change.delete_leased(lease)
             self._leases.pop(lease_key(lease), None)
+            self.unsure.leases.discard(lease)
         if change.outcome.is_guess:
             self.unsure.leases.add(lease)
             change.outcome.deletes = [(x.key, x.key + b"\0") for x in self._view.leased(lease)[0]]
-        else:
-            self.unsure.leases.discard(lease)
         return change.outcome
 
     def _change_keys(self, kind: str, request: Parsed, header: Parsed) -> KeyOutcome | None:

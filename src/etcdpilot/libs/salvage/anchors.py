@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from etcdpilot.libs.messages import MESSAGES, Parsed
-from etcdpilot.libs.replay.auth import AUTH, ROLES, USERS, AuthTables, Buckets
+from etcdpilot.libs.messages import Parsed
+from etcdpilot.libs.replay.auth import AUTH, ROLES, ROOT, USERS, AuthTables, Buckets
 from etcdpilot.libs.replay.keys import Doubt
 from etcdpilot.libs.replay.machine import (
     ALARMS,
@@ -25,6 +25,7 @@ from etcdpilot.libs.replay.machine import (
     UnknownRequest,
     UnsureTables,
     lease_key,
+    lease_record,
     parts_of,
     request_in,
 )
@@ -33,7 +34,7 @@ from etcdpilot.libs.salvage.database import SalvagedState, joined
 from etcdpilot.libs.salvage.gaps import Gap
 from etcdpilot.libs.salvage.history import END, RecordHistory
 from etcdpilot.libs.snapshot.records import key_value
-from etcdpilot.libs.wal.entries import WalEntries
+from etcdpilot.libs.wal.entries import RaftEntry, WalEntries
 
 SEARCHED = 40  # revisions before a gap
 LEAD = 8  # revisions that should match before the gap
@@ -52,6 +53,8 @@ class TableChange(NamedTuple):
     entry: int
     kind: str
     request: Parsed
+    signed: int  # the revision of users and roles when it was sent; 0 without a user
+    user: bytes
 
 
 def unsure_tables(state: SalvagedState) -> UnsureTables:
@@ -80,11 +83,26 @@ class GapFiller:
         self._entries = {mark: [] for each in puts.values() for _, mark in each}
         if not self._entries:
             return
-        self._read_wal()
+        self._read_wal(0)
         reached = 0
         for gap in targets:
             anchors = self._anchors(gap, puts[gap]) if gap.first[0] > reached else ()
             reached = next(filter(None, (self._try(each, gap) for each in anchors)), reached)
+
+    def extend(self) -> bool:
+        """Add the records of entries that the database claims to have, but lacks. If the write of
+        its last leaf was lost, that page can have an older, valid version of itself."""
+        state = self._state
+        gap = Gap((state.revision + 1, 0), END)
+        puts = self._puts_before(gap)
+        self._entries = {mark: [] for _, mark in puts}
+        self._read_wal(state.index - PLENTY)
+        state.gaps.append(gap)
+        is_extended = any(
+            self._try(each, gap, must_be_exact=True) for each in self._anchors(gap, puts)
+        )
+        state.gaps = [each for each in state.gaps if each != gap]
+        return is_extended
 
     def _puts_before(self, gap: Gap) -> list[tuple[int, int]]:
         """Revision and fingerprint, the newest first. No other gap lies between."""
@@ -97,10 +115,10 @@ class GapFiller:
             for main, row in reversed(newest.items())
         ]
 
-    def _read_wal(self) -> None:
-        for entry in self._wal.between(0, self._state.index):
+    def _read_wal(self, after: int) -> None:
+        for entry in self._wal.between(after, self._state.index):
             try:
-                kind, request, _ = request_in(entry)
+                kind, request, header = request_in(entry)
             except UnknownRequest:
                 continue
             if kind in (*KEY_REQUESTS, "lease_revoke"):
@@ -114,7 +132,9 @@ class GapFiller:
                 for mark in marks & self._entries.keys():
                     self._entries[mark].append(entry.number)
             elif kind in ("lease_grant", "lease_revoke", "alarm", *AUTH_CHANGES):
-                self._changes.append(TableChange(entry.number, kind, request))
+                self._changes.append(
+                    TableChange(entry.number, kind, request, header.auth_revision, header.user)
+                )
 
     def _anchors(self, gap: Gap, puts: list[tuple[int, int]]) -> Iterator[Anchor]:
         unique = [
@@ -134,7 +154,7 @@ class GapFiller:
             )
             yield from (Anchor(revision, entry, False) for entry in islice(fitting, TRIED))
 
-    def _try(self, anchor: Anchor, gap: Gap) -> int:
+    def _try(self, anchor: Anchor, gap: Gap, *, must_be_exact: bool = False) -> int:
         """The revision up to which everything is repaired; 0 if the anchor does not fit."""
         state = self._state
         if self._failures >= MOST_FAILURES or not self._wal.has_all(anchor.entry - 1, anchor.entry):
@@ -145,6 +165,8 @@ class GapFiller:
         replay = CheckedReplay(self._history, state, start, before, unsure)
         try:
             is_at_end = self._run(replay, anchor, gap)
+            if must_be_exact and (replay.has_shifted or not is_at_end):
+                raise Mismatch
         except (Mismatch, UnknownRequest):
             replay.undo()
             self._failures += 1
@@ -170,7 +192,7 @@ class GapFiller:
                 break
             position = entry.number
             if position in auth_changes:
-                self._pass_auth_change(replay, is_last=position == max(auth_changes))
+                self._pass_auth_change(replay, entry, is_last=position == max(auth_changes))
             else:
                 replay.apply(entry)
             revision = replay.view.revision
@@ -191,17 +213,18 @@ class GapFiller:
             raise Mismatch
         return position == state.index
 
-    def _pass_auth_change(self, replay: CheckedReplay, *, is_last: bool) -> None:
-        """Only the users and roles after the last one are known."""
-        machine, final = replay.machine, AuthTables(self._state.tables)
-        machine.auth.switch(on=final.is_enabled)
-        machine.auth.revision = final.revision
+    def _pass_auth_change(self, replay: CheckedReplay, entry: RaftEntry, *, is_last: bool) -> None:
+        """Only the users and roles after the last one are known. Those before are likely."""
+        machine, final = replay.machine, self._state.tables
+        replay.apply(entry)
         switches = any(each.kind in AUTH_SWITCHES for each in self._changes)
+        machine.unsure.auth = AuthTables(final).is_enabled or switches
         if is_last:
+            for name in (AUTH, USERS, ROLES):
+                machine.buckets[name].clear()
+                machine.buckets[name].update(final[name])
             machine.unsure.names.clear()
             machine.unsure.auth = unsure_tables(self._state).auth
-        else:
-            machine.unsure.auth = final.is_enabled or switches
 
     def _tables_at(self, anchor: Anchor) -> tuple[Buckets, UnsureTables]:
         """The anchor is a put that etcd has accepted. So there was no alarm, and it was signed with
@@ -218,9 +241,16 @@ class GapFiller:
                 auth.switch(on=False)
                 return tables, unsure
             unsure.auth |= any(each.kind in AUTH_SWITCHES for each in changes)
+            for each in reversed(self._effective(changes)):
+                auth.take_back(each.kind, each.request)
             if auth.is_enabled:
                 unsure.names = {x.request.name for x in changes if x.kind != "user_password"}
         return tables, unsure
+
+    def _effective(self, changes: list[TableChange]) -> list[TableChange]:
+        """Those that have likely changed something: the next one has a higher revision."""
+        following = [*(x.signed for x in changes[1:]), AuthTables(self._state.tables).revision]
+        return [x for x, later in zip(changes, following, strict=True) if later != x.signed]
 
     def _leases_at(
         self,
@@ -229,22 +259,25 @@ class GapFiller:
         leases: dict[bytes, bytes],
         unsure: UnsureTables,
     ) -> None:
-        """A lease that no later entry names is as in the database. Another one existed if a key had
-        it, or if it was granted before. The first entry that names an ID grants it."""
+        """A lease that no later entry names is as in the database. Another one existed if a key
+        had it. Otherwise the last entry about it decides, unless etcd may have rejected that.
+        A later grant shows nothing: a client may ask for an ID that exists."""
         kinds = ("lease_grant", "lease_revoke")
-        first = {x.request.id: x.kind for x in reversed(later) if x.kind in kinds}
         earlier = self._changes[: len(self._changes) - len(later)]
         last = {x.request.id: x for x in earlier if x.kind in kinds}
         last_alarm = max((x.entry for x in earlier if x.kind == "alarm"), default=0)
-        for lease, kind in first.items():
-            before = last.get(lease)
-            is_granted = (before.kind if before else "") == "lease_grant"
+        had_auth = AuthTables(self._state.tables).is_enabled
+        for lease in {x.request.id for x in later if x.kind in kinds}:
+            if (before := last.get(lease)) is None:
+                exists = is_sure = False
+            elif exists := before.kind == "lease_grant":
+                is_sure = before.entry > last_alarm
+            else:
+                is_sure = before.user in (b"", ROOT) or not had_auth
             leases.pop(lease_key(lease), None)
-            if self._has_keys(lease, anchor.revision) or (
-                before and is_granted and before.entry > last_alarm
-            ):
-                leases[lease_key(lease)] = MESSAGES["Lease"](id=lease).SerializeToString()
-            elif is_granted or (not before and kind == "lease_revoke"):
+            if (exists and is_sure) or self._has_keys(lease, anchor.revision):
+                leases[lease_key(lease)] = lease_record(lease, 0)
+            elif not is_sure:
                 unsure.leases.add(lease)
 
     def _has_keys(self, lease: int, revision: int) -> bool:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
+from itertools import islice
 from pathlib import Path
 
 from etcdpilot.libs.replay.machine import KEY_REQUESTS, UnknownRequest, parts_of, request_in
+from etcdpilot.libs.replay.members import MEMBERS, REMOVED
 from etcdpilot.libs.salvage.database import SalvagedState, state_of
-from etcdpilot.libs.salvage.history import RecordHistory
+from etcdpilot.libs.salvage.history import RecordHistory, RecordRow
 from etcdpilot.libs.salvage.pages import DamagedFile
 from etcdpilot.libs.salvage.records import RecordReader
 from etcdpilot.libs.salvage.results import Unsalvageable
@@ -18,12 +20,20 @@ from etcdpilot.libs.snapshot.values import Expected, FaultKind
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.libs.wal.entries import WalEntries
 
+COMPARED = 5000  # records that the database has too
+DAMAGED_SHARE = 0.02  # of those, so many may differ in a base of the same cluster
+
 
 class BaseSnapshot:
     """Puts its records into the history. Unsalvageable if it is damaged or from another cluster."""
 
     def __init__(
-        self, path: Path, history: RecordHistory, wal: WalEntries | None, stack: ExitStack
+        self,
+        path: Path,
+        history: RecordHistory,
+        known: SalvagedState,
+        wal: WalEntries | None,
+        stack: ExitStack,
     ) -> None:
         verdict = verify(path, Expected(cluster_id=(wal.cluster_id or None) if wal else None))
         harmless = (FaultKind.NO_CHECKSUM, FaultKind.WRONG_CLUSTER)
@@ -31,30 +41,36 @@ class BaseSnapshot:
         if faults or verdict.snapshot is None:
             raise Unsalvageable(f"the base {path} is not a sound snapshot: {faults[0]}")
         self.has_checksum = all(each.kind is not FaultKind.NO_CHECKSUM for each in verdict.faults)
+        end = (verdict.snapshot.current_revision + 1, 0)
+        own = [x for x in islice(history.between((0, 0), end), COMPARED) if not x.doubt]
         file = DamagedFile(path)
         stack.callback(file.close)
-        self.file = file.descriptor
-        root = root_at(file, max(filter(None, file.metas), key=lambda each: each.transaction).root)
-        if root is None:
-            raise Unsalvageable(f"the base {path} is not a snapshot of etcd")
-        read_tables_of(file, root)
-        reader, snapshot = RecordReader(file, history), verdict.snapshot
-        rows = reader.tree(root.buckets[KEYS], snapshot.compact_revision)
-        agreeing, others = history.overlay(rows, file.descriptor, snapshot.current_revision)
-        self.state: SalvagedState = state_of(root, reader)
-        if not self.state.is_whole:
-            raise Unsalvageable(f"the base {path} is not a sound snapshot: records are missing")
+        self.file, self.state = file.descriptor, read_base(path, file, history)
         self.is_of_wal = (
             wal is not None and verdict.same_cluster is not False and self._fits(history, wal)
         )
-        if not agreeing and wal is not None and not self.is_of_wal:
+        members = members_in(known)
+        is_same = (
+            self.is_of_wal if wal else not members or not members.isdisjoint(members_in(self.state))
+        )
+        if not self._agrees(history, own, is_same=is_same):
             raise Unsalvageable(
-                f"the base {path} is from another cluster than the WAL, or from before a restore"
+                f"the base {path} is from another cluster, or from before a restore"
             )
-        if others > agreeing and self.state.scheduled < history.last > self.state.revision:
-            raise Unsalvageable(
-                f"the base {path} has other records than the database, so it is from another cluster"
-            )
+
+    def _agrees(self, history: RecordHistory, own: list[RecordRow], *, is_same: bool) -> bool:
+        """A base with other members can be the snapshot from which the cluster was restored. Then
+        it has the same records."""
+        results = []
+        for row in own:
+            theirs = next(history.between(row.position, (row.main, row.sub + 1)))
+            if theirs.file == self.file:
+                results.append(history.content(theirs) == history.content(row))
+            elif row.main > self.state.scheduled:
+                results.append(False)
+        if is_same:
+            return results.count(False) <= 1 + DAMAGED_SHARE * len(results)
+        return bool(results) and all(results)
 
     def _fits(self, history: RecordHistory, wal: WalEntries) -> bool:
         """A cluster that is built or restored again can get the same IDs. So the WAL must also have
@@ -83,3 +99,20 @@ class BaseSnapshot:
                     return True
         is_unbroken = wal.first <= state.index and wal.has_all(wal.first - 1, state.index)
         return not (has_puts and is_unbroken)
+
+
+def read_base(path: Path, file: DamagedFile, history: RecordHistory) -> SalvagedState:
+    root = root_at(file, max(filter(None, file.metas), key=lambda each: each.transaction).root)
+    if root is None:
+        raise Unsalvageable(f"the base {path} is not a snapshot of etcd")
+    read_tables_of(file, root)
+    reader = RecordReader(file, history)
+    history.overlay(reader.tree(root.buckets[KEYS], root.compacted))
+    state = state_of(root, reader)
+    if not state.is_whole:
+        raise Unsalvageable(f"the base {path} is not a sound snapshot: records are missing")
+    return state
+
+
+def members_in(state: SalvagedState) -> set[bytes]:
+    return {*state.tables.get(MEMBERS, ()), *state.tables.get(REMOVED, ())}

@@ -16,6 +16,7 @@ from etcdpilot.libs.snapshot.records import key_value, signed
 from etcdpilot.libs.wal.entries import RaftEntry
 
 FEW_CORRECTIONS = 20
+SETTLED = 3  # revisions that must match after a guess, before it is known where the replay is
 
 
 class Mismatch(Exception):
@@ -49,7 +50,8 @@ class CheckedReplay:
         self.matched = self.corrected = 0  # revisions; records
         self.since_gap = 0  # revisions that have matched since the last one that had not survived
         self.is_shifted = False  # its revisions may have had other numbers
-        self.has_shifted = False
+        self.has_shifted = self._is_unsettled = False
+        self.contradicted = 0  # loose records that an exact outcome has not given
 
     def undo(self) -> None:
         self._history.undo(self._mark, self._began)
@@ -68,6 +70,7 @@ class CheckedReplay:
             return
         self.is_shifted |= outcome.may_shift
         self.has_shifted |= outcome.may_shift
+        self._is_unsettled |= outcome.may_shift
         if outcome.changes:
             if has_survived and len(rows) != len(outcome.changes):
                 raise Mismatch
@@ -89,6 +92,8 @@ class CheckedReplay:
             self._advance(has_survived=True)
         elif not outcome.may_shift:
             raise Mismatch
+        elif self._is_unsettled:
+            self._doubt(outcome)  # a wrong guess may have used up the revision that it had
 
     def _change_in(self, row: RecordRow) -> KeyValue:
         found = key_value(self._history.content(row))
@@ -101,6 +106,7 @@ class CheckedReplay:
         self.matched += has_survived
         self.since_gap = self.since_gap + 1 if has_survived else 0
         self.is_shifted &= not has_survived
+        self._is_unsettled &= self.since_gap < SETTLED
 
     def _store(
         self, revision: int, outcome: KeyOutcome, rows: dict[int, RecordRow], has_survived: bool
@@ -110,6 +116,8 @@ class CheckedReplay:
             is_kept = row is not None and row.doubt != Doubt.ALL
             if row is not None and is_kept and self._agrees(row, change, outcome):
                 continue
+            is_exact = outcome.is_exact and not self.is_shifted
+            self.contradicted += bool(row and not is_kept and is_exact and row.key != change.key)
             is_vague = change.key in outcome.vague or (self.is_shifted and not has_survived)
             self._history.put(
                 (revision, place), change, Doubt.NUMBERS if is_vague else Doubt.NONE, row

@@ -11,7 +11,7 @@ from etcdpilot.libs.replay.keys import Doubt
 from etcdpilot.libs.replay.machine import ALARMS, LEASES
 from etcdpilot.libs.salvage.gaps import Gap, Guesses
 from etcdpilot.libs.salvage.history import END, RecordHistory, RecordRow
-from etcdpilot.libs.salvage.pages import FREELIST, DamagedFile
+from etcdpilot.libs.salvage.pages import DamagedFile
 from etcdpilot.libs.salvage.records import RecordReader
 from etcdpilot.libs.salvage.results import DamageKind, DataDamage
 from etcdpilot.libs.salvage.roots import (
@@ -23,7 +23,8 @@ from etcdpilot.libs.salvage.roots import (
     root_at,
 )
 from etcdpilot.libs.snapshot.bbolt import NO_FREELIST
-from etcdpilot.libs.snapshot.mvcc import FINISHED, KEYS, SCHEDULED
+from etcdpilot.libs.snapshot.mvcc import FINISHED, KEYS
+from etcdpilot.libs.snapshot.writing import FREELIST
 
 TABLE_NAMES = {USERS: "users", ROLES: "roles", LEASES: "leases", ALARMS: "alarms"}
 NAMED_PAGES = 5
@@ -46,7 +47,7 @@ class SalvagedState:
     is_shifted: bool = False  # the revisions of its last records may have had other numbers
     has_root: bool = False  # without one, only loose records are known
     is_newest: bool = True  # False: the file had a later state, or may have had one
-    is_base: bool = False
+    may_be_overwritten: bool = False  # later states may have used its pages again
     is_open: bool = False  # its last records are loose ones of such a later state
 
     @property
@@ -60,8 +61,7 @@ class SalvagedState:
 
 def state_of(root: RootState, reader: RecordReader) -> SalvagedState:
     """After the reader has read the tree."""
-    finished = root.number(FINISHED)
-    scheduled = max(root.number(SCHEDULED), finished)
+    finished, scheduled = root.number(FINISHED), root.compacted
     return SalvagedState(
         tables=root.tables,
         index=root.number(INDEX),
@@ -88,12 +88,11 @@ class DatabaseRemains:
             self.state = SalvagedState(gaps=[Gap((0, 0), END)], is_newest=False)
             return
         read_tables_of(file, root)
-        compacted = max(root.number(SCHEDULED), root.number(FINISHED))
-        history.add(self.reader.tree(root.buckets[KEYS], compacted))
+        history.add(self.reader.tree(root.buckets[KEYS], root.compacted))
         self.state = state_of(root, self.reader)
         self._report_pages(root)
         if not self._is_root_named:
-            self._judge_unnamed_root()
+            self._judge_unnamed_root(root)
 
     def doubt_zeroed_values(self) -> None:
         self.state.zeroed = [
@@ -118,14 +117,17 @@ class DatabaseRemains:
         found = [*filter(None, roots), *loose_roots(file)]
         return max(found, key=lambda each: each.age, default=None)
 
-    def _judge_unnamed_root(self) -> None:
+    def _judge_unnamed_root(self, root: RootState) -> None:
         """A later state leaves newer records in loose pages, unless more is damaged. If it had
         compacted, it may have put fewer records into pages of the older state."""
         state, (main, sub) = self.state, self.reader.last
         has_later = state.has_end and any(self.reader.loose([Gap((main, sub + 1), END)]))
         is_more_damaged = not state.is_whole or not self._file.kind_of(2)
         state.is_newest = not (has_later or is_more_damaged or self._has_lost_root)
-        if not state.is_newest and state.finished < state.scheduled:
+        # A commit does not touch the pages of the state before it.
+        is_named = any(each and each.root == root.page for each in self._file.metas)
+        state.may_be_overwritten = not (state.is_newest or is_named)
+        if state.may_be_overwritten and state.finished < state.scheduled:
             state.gaps = joined([*state.gaps, Gap((0, 0), (state.scheduled + 1, 0))])
 
     def _report_metas(self) -> None:

@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
-from etcdpilot.libs.messages import MESSAGES
-from etcdpilot.libs.replay.auth import AUTH, AUTH_REVISION, ROLES, USERS, AuthTables, Buckets
-from etcdpilot.libs.replay.machine import ALARMS, LEASES, UnknownRequest, lease_key, request_in
-from etcdpilot.libs.replay.members import CLUSTER, MEMBERS, REMOVED, MemberTables
+from etcdpilot.libs.replay.auth import AUTH, ROLES, USERS
+from etcdpilot.libs.replay.machine import UnknownRequest, request_in
 from etcdpilot.libs.salvage.anchors import unsure_tables
 from etcdpilot.libs.salvage.checking import CheckedReplay
 from etcdpilot.libs.salvage.database import SalvagedState, joined
 from etcdpilot.libs.salvage.gaps import Certainty, Gap
 from etcdpilot.libs.salvage.history import END, Position, RecordHistory
-from etcdpilot.libs.salvage.roots import INDEX, TERM
-from etcdpilot.libs.snapshot.events import record_name
-from etcdpilot.libs.snapshot.mvcc import FINISHED, META, SCHEDULED
+from etcdpilot.libs.salvage.records import RecordReader
 from etcdpilot.libs.wal.entries import RaftEntry, WalEntries
-
-ASSUMED_TTL = 3600
-EVERY_DATABASE_HAS = (ALARMS, AUTH, ROLES, USERS, CLUSTER, LEASES, MEMBERS, REMOVED, META)
 
 
 class WalEnding:
@@ -43,12 +36,15 @@ class WalEnding:
         self.open_from: Position = END  # gaps that end here or later had an unknown length
         self.is_consistent = self.has_caught_up = True
 
-    def apply(self, *, uncommitted: bool) -> None:
+    def apply(self, loose: RecordReader | None, *, uncommitted: bool) -> None:
+        """`loose` has the records of a later state whose root is lost. They check the replay."""
         state, wal = self._state, self._wal
         self.is_consistent = state.is_whole
         last = 0 if wal is None else wal.last if uncommitted else min(wal.last, wal.committed)
-        self._doubt_older_pages()
         self._end_last_gap()
+        if loose and wal and not (state.is_newest or state.is_open or state.is_shifted):
+            self._history.add(loose.loose([Gap((state.revision + 1, 0), END)]))
+        self._doubt_older_pages()
         replay = CheckedReplay(
             self._history,
             SalvagedState(guesses=state.guesses, finished=state.finished),
@@ -62,6 +58,7 @@ class WalEnding:
             self._apply(replay, entry)
         state.revision, state.scheduled = replay.view.revision, replay.machine.compacted
         state.guesses = replay.guesses
+        self._judge_loose_records(replay)
         self.is_consistent &= not state.guesses.count and not replay.has_shifted
         self._judge_end()
         self._add_notes(replay, began, last)
@@ -94,11 +91,27 @@ class WalEnding:
     def _doubt_older_pages(self) -> None:
         """If a later state had compacted, it may have put fewer records into a page of this one."""
         state, wal = self._state, self._wal
-        if state.is_newest or wal is None or not state.finished:
+        if not state.may_be_overwritten or wal is None or not state.finished:
             return
-        if any(map(is_compaction, wal.between(state.index, wal.last))) and not state.is_base:
+        reached = max(self._history.last, state.revision)
+        if any(0 < compaction_in(each) <= reached for each in wal.between(state.index, wal.last)):
             state.gaps = joined([*state.gaps, Gap((0, 0), (state.finished + 1, 0))])
             self.is_consistent = False
+
+    def _judge_loose_records(self, replay: CheckedReplay) -> None:
+        """Those that the replay has not reached show that the WAL ends too early."""
+        state, later = self._state, (self._state.revision + 1, 0)
+        if replay.contradicted:
+            self.shortfall = self.shortfall or "does not give the records that the database has"
+        elif replay.has_shifted:
+            self._history.drop_doubtful(later, END)
+            return
+        elif self._history.last > state.revision:
+            self.shortfall = self.shortfall or "ends before the newest records in the database"
+        else:
+            return
+        self._lose(replay)
+        state.revision = max(state.revision, self._history.last)
 
     def _end_last_gap(self) -> None:
         """If the index after it is known, later entries count again, but with other revisions."""
@@ -147,60 +160,24 @@ class WalEnding:
             self.notes.append(
                 "The newest changes may have other revision numbers than they had in the cluster."
             )
+        state = self._state
+        if not state.has_root:
+            self.notes.append(
+                "Users, roles and whether authentication was on are lost, except for changes in the WAL. "
+                "Check them after the restore."
+            )
+        elif replay.machine.unsure.auth or {AUTH, USERS, ROLES}.intersection(state.damaged_tables):
+            self.notes.append(
+                "Users or roles may be lost or outdated. Check them after the restore."
+            )
         if replay.machine.v2_writes:
             self.notes.append("The WAL has writes to v2 keys. A snapshot cannot contain those.")
 
 
-def is_compaction(entry: RaftEntry) -> bool:
+def compaction_in(entry: RaftEntry) -> int:
+    """Its revision; 0 for other entries."""
     try:
-        return request_in(entry)[0] == "compaction"
+        kind, request, _ = request_in(entry)
     except UnknownRequest:
-        return True
-
-
-def finished_tables(
-    history: RecordHistory, state: SalvagedState, of_base: Buckets
-) -> tuple[Buckets, list[str]]:
-    """The buckets other than the keys, and notes about them. Compacts the history: revisions that
-    lack changes must not be read or watched."""
-    tables, notes = state.tables, []
-    for name in EVERY_DATABASE_HAS:
-        tables.setdefault(name, {})
-    for name in {AUTH, USERS, ROLES}.intersection(state.damaged_tables):
-        tables[name] = of_base.get(name, {}) | tables[name]
-    if not state.has_root:
-        notes.append(
-            "Users, roles and whether authentication was on are lost, except for changes in the WAL. "
-            "Check them after the restore."
-        )
-    elif {AUTH, USERS, ROLES}.intersection(state.damaged_tables):
-        notes.append("Some users or roles are lost or outdated. Check them after the restore.")
-    if missing := [x for x in history.leases_in_use() if lease_key(x) not in tables[LEASES]]:
-        for each in missing:
-            tables[LEASES][lease_key(each)] = MESSAGES["Lease"](
-                id=each, ttl=ASSUMED_TTL
-            ).SerializeToString()
-        notes.append(
-            f"Leases of keys that were not found: {len(missing)}. "
-            f"They end {ASSUMED_TTL} s after the restore, unless they are renewed."
-        )
-    incomplete = [x.last_revision for x in state.gaps if x.first[0] <= state.revision]
-    state.scheduled = max(state.scheduled, min(max(incomplete, default=0), state.revision - 1))
-    if state.scheduled > state.finished or state.gaps:
-        history.compact(state.scheduled)
-    tables[AUTH][AUTH_REVISION] = AuthTables(tables).revision.to_bytes(8, "big")
-    set_progress(tables, state)
-    return tables, notes
-
-
-def set_progress(tables: Buckets, state: SalvagedState) -> None:
-    """Releases before 3.5 store no term and no voters, and those before 3.6 no storage version."""
-    meta, members = tables[META], MemberTables(tables)
-    meta[INDEX] = state.index.to_bytes(8, "big")
-    if state.scheduled:
-        meta[SCHEDULED] = meta[FINISHED] = record_name(state.scheduled, 0)
-    if TERM in meta or members.line >= (3, 5):
-        meta[TERM] = state.term.to_bytes(8, "big")
-        meta[b"confState"] = members.conf_state()
-    if members.line >= (3, 6):
-        meta.setdefault(b"storageVersion", b"%d.%d.0" % members.line)
+        return 0
+    return int(request.revision) if kind == "compaction" else 0

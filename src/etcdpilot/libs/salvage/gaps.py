@@ -69,6 +69,10 @@ class HistoryView:
     def __init__(self, history: RecordHistory, certainty: Certainty, revision: int) -> None:
         self._history, self.certainty, self.revision = history, certainty, revision
 
+    @property
+    def lacks_changes(self) -> bool:
+        return self.certainty.has_gaps
+
     def within(self, keys: KeyRange) -> tuple[list[LiveKey], bool]:
         guesses, is_one = self.certainty.guesses, keys[1] == keys[0] + b"\0"
         rows = self._newest([keys[0]] if is_one else self._history.keys_within(keys))

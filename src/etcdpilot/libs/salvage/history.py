@@ -163,19 +163,14 @@ class RecordHistory:
         query = f"DELETE FROM records WHERE {WITHIN} AND doubt = ?"
         self._db.execute(query, (*first, *end, Doubt.ALL))
 
-    def overlay(self, rows: Iterable[RawRow], file: int, revision: int) -> tuple[int, int]:
-        """Add the records of a base, which end at `revision`. They replace those that are there;
-        the others are extra. Returns how many records agree with the base, and how many do not."""
+    def overlay(self, rows: Iterable[RawRow]) -> None:
+        """Add the records of a base. They replace those that are there; the others are extra."""
         replaced = ", ".join(f"{name} = excluded.{name}" for name in RecordRow._fields[2:])
+        marks = "?, " * len(RecordRow._fields)
         self._db.executemany(
-            f"""INSERT INTO records VALUES ({"?, " * len(RecordRow._fields)} 1) ON CONFLICT DO UPDATE
-            SET is_extra = CASE WHEN (key, size) = (excluded.key, excluded.size) THEN 0 ELSE -1 END, {replaced}""",
+            f"INSERT INTO records VALUES ({marks} 1) ON CONFLICT (main, sub) DO UPDATE SET {replaced}",
             rows,
         )
-        query = """SELECT total(file = ? AND is_extra = 0), total(file != ? OR is_extra = -1)
-            FROM records WHERE main <= ?"""
-        agreeing, others = self._db.execute(query, (file, file, revision)).fetchone()
-        return int(agreeing), int(others)
 
     def drop_others(self, file: int) -> None:
         self._db.execute("DELETE FROM records WHERE file != ?", (file,))

@@ -12,30 +12,39 @@ from typing import NamedTuple
 from etcdpilot.libs.salvage.results import Unsalvageable
 from etcdpilot.libs.snapshot.bbolt import (
     BRANCH,
+    BUCKET,
+    BUCKET_FLAG,
     DEEPEST,
     LEAF,
     PAGE,
     PAGE_SIZES,
     Bucket,
     Corrupt,
-    Leaf,
     Meta,
     branch_items,
     inline_leaf,
     meta_in,
 )
+from etcdpilot.libs.snapshot.writing import FREELIST, LEAF_ELEMENT
 
-FREELIST = 0x10
 LARGEST_PAGE = 256 << 20  # with its overflow; a request has 1.5 MiB by default
-SCANNED = 1 << 20  # bytes that are read at once
 
 
 class PlacedLeaf(NamedTuple):
-    """`offset` is that of `leaf.data` in the file; negative for an inline leaf."""
+    """`offset` is that of `data` in the file; negative for an inline leaf."""
 
     number: int
     offset: int
-    leaf: Leaf
+    data: bytes
+    spans: list[tuple[int, int, int]]  # where each key begins, its value begins, and that ends
+    flags: set[int]
+
+    def items(self) -> list[tuple[bytes, bytes]]:
+        return [(self.data[start:at], self.data[at:end]) for start, at, end in self.spans]
+
+    def key(self, place: int) -> bytes:
+        start, end, _ = self.spans[place]
+        return self.data[start:end]
 
 
 class BadPage(NamedTuple):
@@ -70,7 +79,7 @@ class DamagedFile:
             yield from self.walk(bucket.root)
             return
         try:
-            yield PlacedLeaf(0, -1, inline_leaf(bucket))
+            yield leaf_in(0, -1, bucket.inline, inline_leaf(bucket).count, BUCKET.size + PAGE.size)
         except Corrupt:
             yield BadPage(0, b"")
 
@@ -82,10 +91,9 @@ class DamagedFile:
         try:
             data, kind, count = self._page(number)
             if kind == LEAF:
-                leaf = leaf_in(data, count, number)
-                keys = [next(leaf.items())[0], leaf.last_key()] if count else []
-                require_bounds(keys, first, limit)
-                yield PlacedLeaf(number, number * self.page_size, leaf)
+                leaf = leaf_in(number, number * self.page_size, data, count)
+                require_bounds([leaf.key(0), leaf.key(-1)] if count else [], first, limit)
+                yield leaf
                 return
             children = branch_items(data, count, number)
             keys = [key for key, _ in children]
@@ -98,18 +106,22 @@ class DamagedFile:
         for (key, child), following in zip(children, [*keys[1:], limit], strict=True):
             yield from self.walk(child, key, following, depth + 1)
 
-    def heads(self) -> Iterator[tuple[int, int, bytes]]:
-        """Number, kind and first page of every leaf and branch in the file, in use or freed."""
-        size = self.page_size
-        for start in range(0, self.size, SCANNED):
-            piece = self._bytes(start, SCANNED) or b"".join(
-                self._bytes(at, size).ljust(size, b"\0")
-                for at in range(start, start + SCANNED, size)
-            )
-            for at in range(0, len(piece), size):
-                number = (start + at) // size
-                if (kind := kind_in(piece, at, number)) in (BRANCH, LEAF):
-                    yield number, kind, piece[at : at + size]
+    def heads(self, used: bytearray | None = None) -> Iterator[tuple[int, int, bool]]:
+        """Number and kind of every leaf and branch in the file, and whether it has buckets.
+        Pages that are marked in `used` are left out."""
+        used, number = used or bytearray(self.size // self.page_size), -1
+        while (number := used.find(0, number + 1)) >= 0:
+            head = self._bytes(number * self.page_size, PAGE.size + 1)
+            if (kind := kind_in(head, 0, number)) in (BRANCH, LEAF):
+                yield number, kind, head[PAGE.size :] == bytes([BUCKET_FLAG])
+
+    def first_key_below(self, branch: int) -> bytes:
+        try:
+            return branch_items(self._bytes(branch * self.page_size, self.page_size), 1, branch)[0][
+                0
+            ]
+        except Corrupt:
+            return b""
 
     def loose_leaf(self, number: int) -> PlacedLeaf | None:
         """A leaf that may have been freed. If its overflow pages were used again, the first of
@@ -119,21 +131,17 @@ class DamagedFile:
             further = range(1, len(data) // self.page_size)
             if any(kind_in(data, each * self.page_size, number + each) for each in further):
                 return None
-            return PlacedLeaf(number, number * self.page_size, leaf_in(data, count, number))
+            return leaf_in(number, number * self.page_size, data, count)
         except Corrupt:
             return None
 
     def _page(self, number: int) -> tuple[bytes, int, int]:
         size = self.page_size
-        data = self._bytes(number * size, size) if 2 <= number < self.size // size else b""
-        if len(data) < size or kind_in(data, 0, number) not in (BRANCH, LEAF):
+        head = self._bytes(number * size, PAGE.size) if 2 <= number < self.size // size else b""
+        identity, kind, count, overflow = PAGE.unpack(head.ljust(PAGE.size, b"\0"))
+        if identity != number or kind not in (BRANCH, LEAF) or overflow * size > LARGEST_PAGE:
             raise Corrupt(f"page {number} is neither branch nor leaf")
-        _, kind, count, overflow = PAGE.unpack_from(data)
-        if overflow * size > min(LARGEST_PAGE, self.size):
-            raise Corrupt(f"page {number} is too long")
-        if overflow:
-            data += self._bytes((number + 1) * size, overflow * size)
-        return data, kind, count
+        return self._bytes(number * size, (overflow + 1) * size), kind, count
 
     def _metas(self, size: int) -> list[Meta | None]:
         return [meta_in(self._bytes(number * size, size), size) for number in (0, 1)]
@@ -159,11 +167,21 @@ def kind_in(data: bytes, at: int, number: int) -> int:
     return int(kind) if identity == number and kind in (BRANCH, LEAF, FREELIST) else 0
 
 
-def leaf_in(data: bytes, count: int, number: int) -> Leaf:
-    leaf = Leaf(data, PAGE.size, count, f"page {number}")
-    if leaf.end is None:
-        raise Corrupt(f"the items of page {number} do not follow each other")
-    return leaf
+def leaf_in(number: int, offset: int, data: bytes, count: int, base: int = PAGE.size) -> PlacedLeaf:
+    """Stricter than `bbolt.Leaf`: the items must follow the elements as one run, as bbolt writes
+    them."""
+    spans, flags, end = [], set(), base + LEAF_ELEMENT.size * count
+    elements = LEAF_ELEMENT.iter_unpack(data[base:end]) if end <= len(data) else ()
+    for flag, position, key_size, value_size in elements:
+        if base + position != end:
+            raise Corrupt(f"the items of page {number} do not follow each other")
+        span = (end, end + key_size, end + key_size + value_size)
+        spans.append(span)
+        flags.add(flag)
+        base, end = base + LEAF_ELEMENT.size, span[2]
+    if end > len(data):
+        raise Corrupt(f"an item of page {number} lies outside of it")
+    return PlacedLeaf(number, offset, data, spans, flags)
 
 
 def require_bounds(keys: list[bytes], first: bytes, limit: bytes | None) -> None:

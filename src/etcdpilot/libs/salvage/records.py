@@ -12,7 +12,7 @@ from etcdpilot.libs.replay.keys import Doubt
 from etcdpilot.libs.salvage.gaps import Gap
 from etcdpilot.libs.salvage.history import END, Position, RawRow, RecordHistory
 from etcdpilot.libs.salvage.pages import BadPage, DamagedFile, PlacedLeaf
-from etcdpilot.libs.snapshot.bbolt import LEAF, PAGE, Bucket, Corrupt
+from etcdpilot.libs.snapshot.bbolt import LEAF, Bucket, Corrupt
 from etcdpilot.libs.snapshot.records import (
     LIVE_SIZE,
     REVISION,
@@ -56,7 +56,8 @@ class RecordReader:
                 continue
             if not rows or isinstance(each, BadPage):
                 continue
-            self._used[each.number] = 1
+            pages = len(each.data) // self._file.page_size
+            self._used[each.number : each.number + pages] = b"\x01" * pages
             self._note_zeros(each, rows)
             if gap_from:
                 self.gaps.append(Gap(min(gap_from, rows[0][:2]), rows[0][:2]))
@@ -70,8 +71,8 @@ class RecordReader:
         """Doubtful records from pages outside the tree. Only those in gaps count: freed pages also
         have keys whose deletion was compacted away. Those of damaged leaves come last."""
         starts, damaged = [each.first for each in gaps], []
-        for number, kind, page in self._file.heads():
-            if kind != LEAF or self._used[number] or page[PAGE.size]:
+        for number, kind, has_bucket in self._file.heads(self._used):
+            if kind != LEAF or has_bucket:
                 continue
             placed = self._file.loose_leaf(number)
             rows, is_sound = self._rows(placed, UNSURE) if placed else ([], False)
@@ -85,12 +86,12 @@ class RecordReader:
 
     def _rows(self, placed: PlacedLeaf, doubt: int) -> tuple[list[RawRow], bool]:
         """The records that can be read, and whether all can."""
-        leaf, rows = placed.leaf, list[RawRow]()
-        data, file, offset = leaf.data, self._file.descriptor, placed.offset
+        rows: list[RawRow] = []
+        data, file, offset = placed.data, self._file.descriptor, placed.offset
         if offset < 0:
             file, offset = self._history.spool, self._history.keep(data)
         before: Position = (0, 0)
-        for start, middle, end in leaf.places():
+        for start, middle, end in placed.spans:
             if middle - start not in (LIVE_SIZE, TOMBSTONE_SIZE):
                 continue
             main, separator, sub = REVISION.unpack_from(data, start)
@@ -106,22 +107,10 @@ class RecordReader:
             else:
                 fits = end == middle  # a restore has raised the revision
             if fits and separator == b"_" and before < (main, sub) < END and sub < END[0]:
-                before = (main, sub)
-                rows.append(
-                    (
-                        main,
-                        sub,
-                        key,
-                        created,
-                        version,
-                        found.lease,
-                        doubt,
-                        file,
-                        offset + middle,
-                        end - middle,
-                    )
-                )
-        return rows, len(rows) == leaf.count and not any(leaf.flags)
+                before, size = (main, sub), end - middle
+                at = offset + middle
+                rows.append((main, sub, key, created, version, found.lease, doubt, file, at, size))
+        return rows, len(rows) == len(placed.spans) and not any(placed.flags)
 
     def _start_of(self, page: PlacedLeaf | BadPage, compacted: int) -> Position:
         """Where the gap of a bad page begins. Its parent knows that best."""
@@ -137,16 +126,21 @@ class RecordReader:
         main, sub = self.last
         for row in rows:
             position = row[:2]
-            follows = position == (main, sub + 1) or position == (max(main, compacted) + 1, 0)
-            if row[0] > compacted and not follows:
+            if row[0] > compacted and position not in (
+                (main, sub + 1),
+                (max(main, compacted) + 1, 0),
+            ):
                 self.gaps.append(Gap((main, sub + 1), position))
                 self.bad_pages.append(page)
             main, sub = position
         self.last = (main, sub)
 
     def _note_zeros(self, placed: PlacedLeaf, rows: list[RawRow]) -> None:
-        at = placed.leaf.data.find(ZEROS)
-        if at < 0 or at >= (placed.leaf.end or 0) - CHANCE or placed.offset < 0:
+        data, end = placed.data, placed.spans[-1][2]
+        if 0 not in data[SECTOR:end:SECTOR] or placed.offset < 0:
+            return
+        at = data.find(ZEROS)
+        if not 0 <= at < end - CHANCE:
             return
         if -at % SECTOR > CHANCE:
             self._natural_zeros += 1
@@ -155,4 +149,4 @@ class RecordReader:
 
 
 def first_name(placed: PlacedLeaf) -> bytes:
-    return next(placed.leaf.items(), (b"", b""))[0]
+    return placed.key(0) if placed.spans else b""

@@ -16,10 +16,8 @@ from etcdpilot.libs.salvage.pages import BadPage, DamagedFile, PlacedLeaf
 from etcdpilot.libs.snapshot.bbolt import (
     BRANCH,
     BUCKET_FLAG,
-    PAGE,
     Bucket,
     Corrupt,
-    branch_items,
     bucket_of,
 )
 from etcdpilot.libs.snapshot.mvcc import FINISHED, KEYS, META, SCHEDULED
@@ -64,6 +62,10 @@ class RootState:
         return int.from_bytes(self.tables[META].get(name, b"")[:8], "big")
 
     @property
+    def compacted(self) -> int:
+        return max(self.number(SCHEDULED), self.number(FINISHED))
+
+    @property
     def age(self) -> tuple[int, int, int]:
         """A compaction commits without a new index."""
         return self.number(INDEX), self.number(SCHEDULED), self.number(FINISHED)
@@ -73,9 +75,9 @@ def root_at(file: DamagedFile, page: int) -> RootState | None:
     """With the bucket `meta` alone. None if the page, or one below it, is damaged."""
     buckets: dict[bytes, Bucket] = {}
     for each in file.walk(page):
-        if isinstance(each, BadPage) or set(each.leaf.flags) - {BUCKET_FLAG}:
+        if isinstance(each, BadPage) or each.flags - {BUCKET_FLAG}:
             return None
-        for name, value in each.leaf.items():
+        for name, value in each.items():
             if not name.decode("latin-1").isidentifier() or len(value) < 16:
                 return None
             buckets[name] = bucket_of(name, value)
@@ -88,14 +90,8 @@ def root_at(file: DamagedFile, page: int) -> RootState | None:
 
 def loose_roots(file: DamagedFile) -> Iterator[RootState]:
     """Each commit writes a new root. The old one stays until its page is used again."""
-    for number, kind, page in file.heads():
-        if kind == BRANCH:
-            try:
-                is_root = branch_items(page, 1, number)[0][0] == ALARMS
-            except Corrupt:
-                continue
-        else:
-            is_root = page[PAGE.size] == BUCKET_FLAG
+    for number, kind, has_bucket in file.heads():
+        is_root = file.first_key_below(number) == ALARMS if kind == BRANCH else has_bucket
         if is_root and (root := root_at(file, number)) and root.buckets.keys() >= EVERY_ROOT_HAS:
             yield root
 
@@ -118,9 +114,9 @@ def read_table(file: DamagedFile, root: RootState, name: bytes) -> None:
 
 
 def sound_items(placed: PlacedLeaf, name: bytes) -> list[tuple[bytes, bytes]] | None:
-    items, check = list(placed.leaf.items()), CHECKS.get(name)
+    items, check = placed.items(), CHECKS.get(name)
     keys = [key for key, _ in items]
-    if any(placed.leaf.flags) or keys != sorted(set(keys)) or not all(map(any, keys)):
+    if any(placed.flags) or keys != sorted(set(keys)) or not all(map(any, keys)):
         return None
     try:
         return items if check is None or all(check(*each) for each in items) else None

@@ -17,17 +17,20 @@ from pathlib import Path
 
 from etcdpilot.libs.replay.keys import Doubt
 from etcdpilot.libs.replay.machine import UnknownRequest
+from etcdpilot.libs.replay.members import MEMBERS, REMOVED
 from etcdpilot.libs.salvage.anchors import GapFiller
 from etcdpilot.libs.salvage.base import BaseSnapshot
 from etcdpilot.libs.salvage.checking import CheckedReplay, Mismatch
+from etcdpilot.libs.salvage.completing import finished_tables, restore_leases
 from etcdpilot.libs.salvage.database import DatabaseRemains, SalvagedState, joined
-from etcdpilot.libs.salvage.ending import WalEnding, finished_tables
+from etcdpilot.libs.salvage.ending import WalEnding
 from etcdpilot.libs.salvage.gaps import Certainty, Gap, lost_revisions
 from etcdpilot.libs.salvage.history import END, RecordHistory
 from etcdpilot.libs.salvage.pages import DamagedFile
 from etcdpilot.libs.salvage.places import DataPlaces
 from etcdpilot.libs.salvage.results import DamageKind, DataDamage, Salvage, Unsalvageable, WalExtent
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.belonging import is_id_of
 from etcdpilot.libs.snapshot.mvcc import KEYS
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.libs.snapshot.trailer import has_room_for_trailer, read_trailer
@@ -35,7 +38,8 @@ from etcdpilot.libs.snapshot.writing import write_snapshot
 from etcdpilot.libs.wal.entries import WalEntries
 
 KeyListener = Callable[[bytes, bool], None]  # a key, and whether it is certain
-QUICKLY_CHECKED = 20_000  # entries; a database that looks sound is not compared with a longer WAL
+# A WAL up to this size is replayed from its origin in any case, because that checks every value.
+SHORT_WAL_ENTRIES, SHORT_WAL_BYTES = 20_000, 16 << 20
 
 
 def salvage(
@@ -55,11 +59,13 @@ def salvage(
     if os.path.lexists(out):
         raise FileExistsError(out)
     try:
-        with ExitStack() as stack:
-            work = SalvageWork(places, RecordHistory(out.parent, stack), stack)
-            work.read(base)
-            work.repair()
-            return work.finish(out, uncommitted, on_key)
+        for is_hurried in (True, False):
+            with ExitStack() as stack:
+                work = SalvageWork(places, RecordHistory(out.parent, stack), stack)
+                work.read(base)
+                if work.repair(is_hurried=is_hurried):
+                    return work.finish(out, uncommitted, on_key)
+        raise AssertionError("a repair that is not hurried is final")
     except sqlite3.OperationalError as error:
         raise OSError(f"a temporary file could not be written: {error}") from error
 
@@ -85,42 +91,58 @@ class SalvageWork:
         if self._path is not None:
             self._read_database(self._path)
         self._database_index = self._start = self._state.index
+        self._require_own_wal()
         if base is not None:
-            self._base = BaseSnapshot(base, self._history, self._wal, self._stack)
+            self._base = BaseSnapshot(base, self._history, self._state, self._wal, self._stack)
         self._history.index()
 
-    def repair(self) -> None:
-        base, state = self._base, self._state
-        is_needed = not state.is_whole
+    def repair(self, *, is_hurried: bool) -> bool:
+        """Close as many gaps as possible. A replay from a far origin takes long, so a hurried
+        repair tries without. It returns False if that was not enough: then all must begin again."""
+        base, state, wal, origin = self._base, self._state, self._wal, self._origin()
+        had_zeroed = bool(state.zeroed)
+        if wal and state.has_end and GapFiller(self._history, state, wal).extend():
+            self._report(
+                DamageKind.KEY_PAGES, "lacks its newest records, although its index includes them"
+            )
+        is_put_off = bool(
+            is_hurried and wal and origin and self._is_far(origin, wal) and self._anchors_may_do()
+        )
         if base and (
             not state.has_root
             or (base.state.revision > state.revision and base.state.index > state.index)
         ):
             self._take_base(base)
-        elif not self._replay_from_origin():
+        elif is_put_off or not (wal and origin and self._replay_from(origin, wal)):
             self._keep_of_base()
             self._add_loose_records()
-            if self._wal is not None and state.has_root:
-                GapFiller(self._history, state, self._wal).fill()
-        if self._state.zeroed:
+            if wal is not None and state.has_root:
+                GapFiller(self._history, state, wal).fill()
+            if is_put_off and (state.guesses.count or not state.is_whole):
+                return False
+        if had_zeroed:
             self._report(
-                DamageKind.VALUE, f"has values with a block of zeros: {len(self._state.zeroed)}"
+                DamageKind.VALUE, "has a block of zeros in a value, as a lost write leaves it"
             )
-        elif is_needed and self._remains and self._remains.reader.zeroed and not self._damage:
-            self._report(DamageKind.VALUE, "has values with a block of zeros")
+        return True
+
+    def _anchors_may_do(self) -> bool:
+        state = self._state
+        is_above = all(each.first[0] > state.scheduled for each in state.gaps)
+        return state.has_root and is_above and not (state.damaged_tables or self._is_damage_hidden)
 
     def finish(self, out: Path, uncommitted: bool, on_key: KeyListener | None) -> Salvage:
         state, history, wal = self._state, self._history, self._wal
         is_repaired = state.is_whole and not state.guesses.count and not self._is_damage_hidden
+        of_base = self._base.state.tables if self._base else {}
+        restore_leases(history, state, wal, of_base)
         ending = WalEnding(history, state, wal, is_expected=self._places.wal is not None)
-        ending.apply(uncommitted=uncommitted)
+        ending.apply(self._remains.reader if self._remains else None, uncommitted=uncommitted)
         if not history.last and not state.has_root:
             raise Unsalvageable(self._nothing_found())
         is_repaired &= ending.has_caught_up
         certain, doubtful = self._count(on_key)
-        tables, notes = finished_tables(
-            history, state, self._base.state.tables if self._base else {}
-        )
+        tables, notes = finished_tables(history, state, of_base)
         write_snapshot(
             out,
             {name: sorted(table.items()) for name, table in tables.items()}
@@ -199,6 +221,33 @@ class SalvageWork:
             self._is_damage_hidden = not remains.state.zeroed
             self._report(DamageKind.CHECKSUM, "does not have the content that its SHA-256 is for")
 
+    def _require_own_wal(self) -> None:
+        """Before 3.5, the members in the database can be outdated after a restore."""
+        state, wal, places = self._state, self._wal, self._places
+        if (
+            wal is None
+            or not wal.cluster_id
+            or {MEMBERS, REMOVED}.intersection(state.damaged_tables)
+        ):
+            return
+        is_beside = (
+            places.snap
+            and places.wal
+            and places.wal.resolve().parent == places.snap.resolve().parent
+        )
+        present, removed = (
+            [int(x, 16) for x in state.tables.get(name, ())] for name in (MEMBERS, REMOVED)
+        )
+        if (
+            (state.term or not is_beside)
+            and wal.member_id not in (*present, *removed)
+            and is_id_of(wal.cluster_id, present, removed) is False
+        ):
+            raise Unsalvageable(
+                f"the WAL in {places.wal} is from another cluster than {self._path}. "
+                "Name that file to salvage it alone"
+            )
+
     def _note_new_database(self, remains: DatabaseRemains) -> None:
         """A failed start replaces a missing database by an empty one. But in etcd 3.4, the index
         stays 0 until the first write."""
@@ -212,31 +261,38 @@ class SalvageWork:
 
     def _take_base(self, base: BaseSnapshot) -> None:
         """It is newer than what is left of the database."""
+        if self._wal is not None and not base.is_of_wal:
+            raise Unsalvageable(
+                "the base is from another cluster than the WAL, or from before a restore"
+            )
         self._history.drop_others(base.file)
         self._state, self._start = (
-            replace(base.state, is_newest=False, is_base=True),
+            replace(base.state, is_newest=False),
             base.state.index,
         )
         self._are_values_checked, self._is_damage_hidden = base.has_checksum, False
         if self._wal is None or not self._wal.term_at(base.state.index + 1):
             self._add_loose_records()
 
-    def _replay_from_origin(self) -> bool:
-        """From the first entry of the cluster, or from the base. That gives everything again."""
+    def _origin(self) -> SalvagedState | None:
+        """A complete state after which the WAL has every entry: the base, or the empty cluster."""
         state, wal, base = self._state, self._wal, self._base
-        if wal is None:
-            return False
-        origin = base.state if base and base.is_of_wal else SalvagedState(has_root=True)
-        if not (origin.index or self._has_whole_history()) or origin.index > state.index:
-            return False
-        if not wal.has_all(origin.index, state.index):
-            return False
-        if (
-            state.is_whole
-            and not self._is_damage_hidden
-            and wal.count(origin.index, state.index) > QUICKLY_CHECKED
-        ):
-            return False
+        origins = [base.state] if base and base.is_of_wal else []
+        origins += [SalvagedState(has_root=True)] if self._has_whole_history() else []
+        usable = (
+            x
+            for x in origins
+            if wal and x.index <= state.index and wal.has_all(x.index, state.index)
+        )
+        return next(usable, None)
+
+    def _is_far(self, origin: SalvagedState, wal: WalEntries) -> bool:
+        span = (origin.index, self._state.index)
+        return wal.count(*span) > SHORT_WAL_ENTRIES or wal.size(*span) > SHORT_WAL_BYTES
+
+    def _replay_from(self, origin: SalvagedState, wal: WalEntries) -> bool:
+        """That gives every record again. False if it does not give those that survived."""
+        state, base = self._state, self._base
         tables = {name: dict(table) for name, table in origin.tables.items()}
         start = (tables, origin.revision, origin.scheduled)
         replay = CheckedReplay(self._history, state, start, [], corrects=True)

@@ -105,13 +105,6 @@ class Leaf:
             at += 16
 
     @property
-    def end(self) -> int | None:
-        """Where in `data` the last value ends. None unless the items are one run that follows the
-        elements, as bbolt writes them."""
-        follows = not self.count or self._words[1] == 16 * self.count
-        return self._end if follows else None
-
-    @property
     def flags(self) -> array[int]:
         return self._words[0::4]
 

@@ -7,6 +7,7 @@ of them gives the ID, the snapshot is from another cluster."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from itertools import chain, combinations
 
 from etcdpilot.libs.identifiers import cluster_id
@@ -20,8 +21,12 @@ def is_of_cluster(tables: Tables, wanted: int) -> bool | None:
 
     It is unknown if the file lists no member, or too many removed ones to try all combinations.
     """
-    present = sorted({member.id for member in tables.members})
-    everyone = sorted({*present, *tables.removed_members})
+    return is_id_of(wanted, [member.id for member in tables.members], tables.removed_members)
+
+
+def is_id_of(wanted: int, members: Iterable[int], removed: Iterable[int]) -> bool | None:
+    present = sorted(set(members))
+    everyone = sorted({*present, *removed})
     if cluster_id(present) == wanted or cluster_id(everyone) == wanted:
         return True
     if not everyone or len(everyone) > MOST_MEMBERS:

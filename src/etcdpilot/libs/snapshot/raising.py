@@ -19,6 +19,7 @@ from etcdpilot.libs.snapshot.bbolt import (
     BoltFile,
     Corrupt,
     Leaf,
+    Meta,
     _children,
 )
 from etcdpilot.libs.snapshot.mvcc import KEYS, SCHEDULED
@@ -59,9 +60,8 @@ def put(path: Path, bucket_name: bytes, key: bytes, value: bytes) -> None:
         file.seek(meta.size)
         file.write(leaf)
         for number in (0, 1):
-            page = meta_page(
-                number, size, meta.root, meta.high_water + len(leaf) // size, meta.transaction
-            )
+            pages = meta.high_water + len(leaf) // size
+            page = meta_page(number, Meta(size, meta.root, pages, meta.transaction))
             os.pwrite(handle, page, number * size)
 
 

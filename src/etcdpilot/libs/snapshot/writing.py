@@ -1,8 +1,8 @@
 """Writes a snapshot from sorted items, in the memory of a few pages.
 
 Leaves are written as the items arrive, and branches as they fill. The meta pages lie first but are
-known last, so the checksum needs a second reading of the file. There is no freelist: no page is
-free, and etcd's own files have none.
+known last, so the checksum needs a second reading of the file. No page is free, but there is
+an empty freelist: etcd before 3.3 needs one.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from etcdpilot.libs.snapshot.bbolt import (
     LEAF,
     MAGIC,
     META,
-    NO_FREELIST,
     PAGE,
     VERSION,
+    Meta,
     fnv1a,
 )
 
@@ -32,7 +32,7 @@ Item = tuple[bytes, bytes]  # key, value
 Child = tuple[bytes, int]  # the first key below a page, and its number
 
 PAGE_SIZE = 4096
-META_PAGE = 4
+META_PAGE, FREELIST = 4, 0x10
 LEAF_ELEMENT, BRANCH_ELEMENT = struct.Struct("<4I"), struct.Struct("<IIQ")
 CHILDREN = 118  # with the names of records, one more still fits into a page
 
@@ -69,11 +69,14 @@ class PageWriter:
 
     def write_database(self, buckets: Mapping[bytes, Iterable[Item]]) -> None:
         self._file.seek(2 * PAGE_SIZE)
+        freelist = self._append(page_of(self._pages, FREELIST, [], (), 0, PAGE_SIZE))
         roots = [(name, BUCKET.pack(self._tree(buckets[name]), 0)) for name in sorted(buckets)]
         root = self._tree(roots, BUCKET_FLAG)
         self._file.seek(0)
         for number in (0, 1):
-            self._file.write(meta_page(number, PAGE_SIZE, root, self._pages, transaction=number))
+            self._file.write(
+                meta_page(number, Meta(PAGE_SIZE, root, self._pages, number, freelist))
+            )
 
     def _tree(self, items: Iterable[Item], flags: int = 0) -> int:
         """Returns its root."""
@@ -143,7 +146,8 @@ def page_of(
     return b"".join((header, *elements, *texts, bytes(-used % size)))
 
 
-def meta_page(number: int, page_size: int, root: int, pages: int, transaction: int) -> bytes:
-    fields = META.pack(MAGIC, VERSION, page_size, 0, root, 0, NO_FREELIST, pages, transaction, 0)
+def meta_page(number: int, meta: Meta) -> bytes:
+    state = (meta.root, 0, meta.freelist, meta.high_water, meta.transaction)
+    fields = META.pack(MAGIC, VERSION, meta.page_size, 0, *state, 0)
     body = fields[:-8] + struct.pack("<Q", fnv1a(fields[:-8]))
-    return (PAGE.pack(number, META_PAGE, 0, 0) + body).ljust(page_size, b"\0")
+    return (PAGE.pack(number, META_PAGE, 0, 0) + body).ljust(meta.page_size, b"\0")

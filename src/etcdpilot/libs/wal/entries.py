@@ -12,10 +12,9 @@ import re
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
-from contextlib import ExitStack
-from itertools import pairwise
+from itertools import groupby, pairwise
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import NamedTuple
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.libs.wal.frames import (
@@ -98,27 +97,29 @@ class WalEntries:
     def count(self, after: int, upto: int) -> int:
         return max(0, bisect_right(self._indexes, upto) - bisect_right(self._indexes, after))
 
+    def size(self, after: int, upto: int) -> int:
+        """Of these entries, in bytes."""
+        first, end = (bisect_right(self._indexes, each) for each in (after, upto))
+        return sum(self._sizes[first:end])
+
     def has_all(self, after: int, upto: int) -> bool:
         return self.count(after, upto) == max(0, upto - after)
 
     def between(self, after: int, upto: int) -> Iterator[RaftEntry]:
         """Those that it has with `after` < index ≤ `upto`."""
         places = range(bisect_right(self._indexes, after), bisect_right(self._indexes, upto))
-        with ExitStack() as stack:
-            opened: dict[int, BinaryIO] = {}
-            for place in places:
-                file, offset = divmod(self._places[place], 1 << OFFSET_BITS)
-                if file not in opened:
-                    opened[file] = stack.enter_context(self.files[file].open("rb"))
-                opened[file].seek(offset)
-                fields = numbers_and_texts(opened[file].read(self._sizes[place]))
-                data = fields.get(4)
-                yield RaftEntry(
-                    self._indexes[place],
-                    self._terms[place],
-                    bool(fields.get(1)),
-                    data if isinstance(data, bytes) else b"",
-                )
+        for file, group in groupby(places, lambda each: self._places[each] >> OFFSET_BITS):
+            with self.files[file].open("rb") as opened:
+                for place in group:
+                    opened.seek(self._places[place] % (1 << OFFSET_BITS))
+                    fields = numbers_and_texts(opened.read(self._sizes[place]))
+                    data = fields.get(4)
+                    yield RaftEntry(
+                        self._indexes[place],
+                        self._terms[place],
+                        bool(fields.get(1)),
+                        data if isinstance(data, bytes) else b"",
+                    )
 
     def _read_files(self) -> None:
         sequence = [int(each.name[:16], 16) for each in self.files]
