@@ -12,7 +12,7 @@ from etcdpilot.clusterfile.edit import set_option
 from tests.etcd_versions import all_versions
 from tests.extent import only_long
 from tests.local.advice import in_shell, suggested
-from tests.local.changing import Cluster
+from tests.local.changing import KILLED, Cluster
 from tests.local.v2_api import ask_v2, put_v2, v2_node, v2_value
 
 THERE = {each.version: each.directory for each in all_versions()}
@@ -146,6 +146,19 @@ def test_the_v2_store_is_deleted_only_on_request_and_only_with_a_copy(cluster: C
     assert keys_in(cluster.run("kv", "export", "/").out) == KEYS
     assert any("after the export" in each.read_text() for each in cluster.state.rglob("*.v2.jsonl"))
     cluster.assert_healthy_and_unchanged("etcd-0")
+
+
+@only_long
+def test_the_same_command_finishes_the_deletion_after_a_kill_at_every_step(cluster: Cluster):
+    cluster.run("kv", "import", "-", stdin=exported(cluster))
+    words = ("upgrade", "3.6", "--etcd-dir", str(THERE["3.6.16"]), "--drop-v2", "--yes")
+    moments = ("after:3+0.05", "before:4", *(f"after:{line}" for line in range(1, 40, 2)))
+    ended = next(
+        each for moment in moments if (each := cluster.run_and_kill(moment, *words)).code != KILLED
+    )
+    assert ended.code == 0, ended.err
+    assert cluster.rows()["etcd-0"]["version"] == "3.6.16"
+    assert keys_in(cluster.run("kv", "export", "/").out) == KEYS
 
 
 def test_hidden_keys_alone_stop_the_upgrade_even_if_the_api_is_off(cluster: Cluster):

@@ -85,7 +85,7 @@ def without_certificates(evidence: ClusterEvidence) -> Iterator[Finding]:
             "AUTH-002",
             Severity.WARNING,
             listed(names),
-            "Clients need no certificate: `client-cert-auth` and `trusted-ca-file` are not set.",
+            "Clients need no certificate: `client-cert-auth` is not set.",
             without_auth(evidence),
             "Set `client-cert-auth` and `trusted-ca-file`, and restart the members one at a time.",
         )
