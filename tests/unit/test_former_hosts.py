@@ -21,7 +21,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Marker, Observation
 from etcdpilot.model.steps.steps import DisableService, MoveDataAside
 from etcdpilot.planning.commands.apply import plan
-from etcdpilot.planning.commands.recovering import quorum_refusals
+from etcdpilot.planning.commands.recovering import majority_refusal
 from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.workflows.machines import left_machines, note_machines, note_newcomers
 from tests.doubles.simulated_cluster import SimulatedCluster
@@ -167,7 +167,10 @@ def test_a_member_with_outdated_data_does_not_count_towards_a_majority() -> None
     made = formed()
     for name in made.names:
         made.say(f"kill {name}")
-    assert "etcdpilot apply" in next(quorum_refusals(made.cluster.inputs(), ("c",))).remedy
+    assert (
+        "etcdpilot apply"
+        in majority_refusal(made.cluster.inputs(), "recover quorum", ("c",), ()).remedy
+    )
     inputs = made.cluster.inputs()
     runs = tuple(
         (name, LastRun(Version(3, 5, 30), last_index=99, member_id=number if name == "b" else ""))
@@ -179,4 +182,4 @@ def test_a_member_with_outdated_data_does_not_count_towards_a_majority() -> None
         for name, host in inputs.observed.reachable.items()
     )
     inputs = replace(inputs, observed=replace(inputs.observed, hosts=hosts))
-    assert not list(quorum_refusals(inputs, ("c",)))
+    assert majority_refusal(inputs, "recover quorum", ("c",), ()) is None
