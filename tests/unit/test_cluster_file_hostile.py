@@ -45,7 +45,12 @@ SAMPLE: dict[str, Any] = {
             "host-keys": "strict",
             "jump": "me@bastion.example.com:22",
         },
-        "paths": {"config": "/etc/etcd", "data": "/var/lib/etcd", "bin": "/usr/local/bin"},
+        "paths": {
+            "config": "/etc/etcd",
+            "data": "/var/lib/etcd",
+            "wal": "/fast/wal",
+            "bin": "/usr/local/bin",
+        },
         "service": {
             "unit": "etcd",
             "style": "env-file",
@@ -61,6 +66,7 @@ SAMPLE: dict[str, Any] = {
         "profile": "per-member",
         "authorities": "separate",
         "clients-may-be-peers": "false",
+        "client-certificates": "true",
         "authority-name": "prod ca",
         "key": "ecdsa-p256",
         "authority-key": "rsa-2048",
@@ -194,6 +200,15 @@ OTHER_WAYS: list[tuple[Path, Any]] = [
     (("tls",), {"certificates": "requested"}),
     (("adopted",), {"cluster-id": "8e9e05c52164694d", "ca-key": "/etc/etcd/pki/ca-key.pem"}),
     (("adopted",), {"cluster-id": "8e9e05c52164694d", "ca-key-file": "pki/ca-key.pem"}),
+    (
+        ("adopted",),
+        {
+            "cluster-id": "8e9e05c52164694d",
+            "ca-key-lost": "true",
+            "user": "root",
+            "member-ids": {"etcd-0": "8e9e05c52164694e"},
+        },
+    ),
     (
         ("members", 0, "tls-files"),
         {
