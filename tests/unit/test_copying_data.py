@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from google_crc32c import extend
 
-from etcdpilot.hosts.copying import COPY, Unpacking
+from etcdpilot.hosts.copying import COPY, Unpacking, copy_here
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.shell import Shell
 from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT, encoded
@@ -98,3 +98,23 @@ def test_a_log_goes_up_to_its_last_entry_or_to_a_later_snapshot_of_the_leader(
     assert read_log(path.read_bytes()).position == (2, 9)
     path.write_bytes(log_of((ENTRY, entry), (SNAPSHOT, received)))
     assert read_log(path.read_bytes()).position == (3, 99)
+
+
+@pytest.mark.parametrize("over_ssh", [False, True])
+def test_a_wal_behind_a_link_is_copied(tmp_path, over_ssh):
+    data, disk, into = tmp_path / "data", tmp_path / "disk", tmp_path / "copy"
+    segment = f"{0:016x}-{0:016x}.wal"
+    (data / "member/snap").mkdir(parents=True)
+    (data / "member/snap/db").write_bytes(b"database")
+    disk.mkdir()
+    (disk / segment).write_bytes(b"log")
+    (data / "member/wal").symlink_to(disk)
+    if over_ssh:
+        sent = subprocess.run(["sh", "-c", COPY, "sh", data], capture_output=True, check=True)
+        unpacking = Unpacking(into)
+        unpacking.feed(sent.stdout)
+        unpacking.end()
+    else:
+        copy_here(data, into)
+    assert (into / "member/wal" / segment).read_bytes() == b"log"
+    assert (into / "member/snap/db").read_bytes() == b"database"

@@ -122,7 +122,8 @@ def v2_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
             importing(restore.v2_before),
         ]
     ways = ways or [
-        "No member showed any. If the newest backup has some, this writes them back:",
+        "None were read from the old members. If they had some, these are still in the renamed data.",
+        "If the newest backup has some, this writes them back:",
         Command("kv export --api v2 --backup latest > {}", file),
         importing(file),
     ]

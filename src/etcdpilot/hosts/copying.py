@@ -20,15 +20,16 @@ KEPT = re.compile(
 )
 PIECE = 1 << 20
 
-# $1 the data directory, $2 that of the WAL, if it is another one. The database first, because its
-# changes are in the log before. tar exits with 1 if a file changed meanwhile: members that run
-# without a majority still write their votes.
+# $1 the data directory, $2 that of the WAL, if it is another one, to which member/wal may also
+# be a link. The database first, because its changes are in the log before. tar exits with 1 if a
+# file changed meanwhile: members that run without a majority still write their votes.
 COPY = r"""
 cd -- "$1" || exit
 wal=${2:-}
+[ -n "$wal" ] || [ ! -L member/wal ] || wal=member/wal
 set --
 for each in member/snap member/wal; do
-    [ ! -e "$each" ] || set -- "$@" "$each"
+    [ ! -e "$each" ] || [ "$each" = "$wal" ] || set -- "$@" "$each"
 done
 [ ! -d "$wal" ] || set -- "$@" --transform='s|^\./|member/wal/|' -C "$wal" .
 tar -c -f - --exclude='*.tmp' --exclude='*.broken' "$@" || [ "$?" = 1 ]
@@ -36,7 +37,7 @@ tar -c -f - --exclude='*.tmp' --exclude='*.broken' "$@" || [ "$?" = 1 ]
 
 
 def copy_here(data: Path, into: Path) -> None:
-    for path in sorted((data / "member").rglob("*")):
+    for path in sorted(data.glob("member/snap/*")) + sorted(data.glob("member/wal/*")):
         name = path.relative_to(data).as_posix()
         if KEPT.fullmatch(name):
             with path.open("rb") as source:

@@ -93,9 +93,3 @@ class Salvage:
     @property
     def is_complete(self) -> bool:
         return self.is_consistent and not (self.lost or self.doubtful or self.unapplied)
-
-    @property
-    def rank(self) -> tuple[bool, int, int, bool, int, int]:
-        """The result with the highest one loses least."""
-        position = (self.term, self.consistent_index)
-        return self.is_consistent, *position, self.is_complete, self.certain, self.doubtful
