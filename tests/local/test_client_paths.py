@@ -357,12 +357,13 @@ async def test_v2_keys_are_seen_despite_a_configuration_file(folder, tmp_path):
         assert "no keys" in finding(await diagnosed(cluster), "VER-004").what
         await put_v2(cluster.endpoints[0])
         assert "has keys" in finding(await diagnosed(cluster), "VER-004").what
-        assert "has v2 keys" in folder.run("backup", "save", "a.db", *selecting).err
+        folder.run("backup", "save", "a.db", *selecting)
+        assert len(list(folder.path.rglob("*.v2.jsonl"))) == 1
         async with client_of(cluster) as client:
             with pytest.raises(OutOfSpace):
                 await client.kv.put("large", "x" * 2**20)
-        ended = folder.run("recover", "nospace", *selecting, "--yes", code=None)
-        assert "has v2 keys" in ended.out + ended.err
+        folder.run("recover", "nospace", *selecting, "--yes", code=None)
+        assert len(list(folder.path.rglob("*.v2.jsonl"))) == 2
 
 
 async def test_a_release_that_the_table_lacks_can_be_checked_as_advised(folder, tmp_path):
