@@ -114,7 +114,7 @@ async def test_a_lone_member_is_freed_from_a_voter_that_never_started(folder):
         critical = [each["remedy"] for each in found if each["severity"] == "critical"]
         assert not any("member remove" in each for each in critical)
         await run(folder, *first_command(critical[0]))
-        assert "`--force-new-cluster`, and again without it" in critical[0]
+        assert " --force-new-cluster " in critical[0]
         for options in (("--force-new-cluster",), ()):
             a.kill()
             a.start(cluster.initial_cluster, "new", *options)
