@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command
-from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
@@ -172,7 +172,9 @@ class SystemdServices(HostPlatform):
     def removal_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
     ) -> Iterator[Refusal]:
-        if any(belongs_to(self.wanted, etcd, inputs.recorded) for etcd in host.etcds):
+        # A freed host of an adopted cluster has its first unit again, without marker and data.
+        installed = (x for x in host.etcds if x.cluster_id or isinstance(x.marker, Known))
+        if any(belongs_to(self.wanted, etcd, inputs.recorded) for etcd in installed):
             yield Refusal(
                 f"{member.name} was installed with other paths than those in the cluster file.",
                 f"{member.paths.config} on {member.host} is empty, but {self.wanted.name} has a service there.",
