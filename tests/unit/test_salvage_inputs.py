@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -72,3 +74,16 @@ async def test_a_data_directory_says_if_nothing_has_confirmed_its_values(tmp_pat
     next(member.glob("wal/*")).write_bytes(log)
     async with readable(BackupInput(member, "data")) as backup:
         assert UNCHECKED_VALUES in backup.notes
+
+
+def test_only_a_salvage_needs_sqlite(tmp_path: Path) -> None:
+    script = (
+        "import sys, runpy; sys.modules['sqlite3'] = None\n"
+        "import etcdpilot.workflows.destroy, etcdpilot.workflows.restore\n"
+        "runpy.run_module('etcdpilot', run_name='__main__')"
+    )
+    words = ("recover", "data", str(member_in(tmp_path)), "--out", str(tmp_path / "out.db"))
+    ended = subprocess.run(
+        [sys.executable, "-c", script, *words], capture_output=True, text=True, check=False
+    )
+    assert ended.returncode == 2 and "lacks the module sqlite3" in ended.stderr, ended.stderr

@@ -118,8 +118,21 @@ async def extracted(given: BackupInput, folder: Path) -> BackupInput:
     return replace(given, path=found.path, notes=(*given.notes, note), is_temporary=True)
 
 
+def require_sqlite() -> None:
+    """The salvage needs it, and a Python can be built without it. So import the salvage late."""
+    try:
+        import sqlite3  # noqa: F401
+    except ImportError as error:
+        raise SpecError(
+            "This Python lacks the module sqlite3, which etcdpilot needs to apply a WAL.",
+            why=f"{error}.",
+            remedy="Install the library libsqlite3, or install etcdpilot with the Python of your distribution.",
+        ) from None
+
+
 async def with_wal_applied(directory: BackupInput, out: Path) -> BackupInput:
     """Damage is accepted only if it can be repaired without any loss or doubt."""
+    require_sqlite()
     from etcdpilot.libs.archives.extracting import require_room
     from etcdpilot.libs.salvage.salvaging import salvage
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TextIO
 
-from etcdpilot.backups.unpacking import BackupInput, unpacked
+from etcdpilot.backups.unpacking import BackupInput, require_sqlite, unpacked
 from etcdpilot.files.writing import NO_ROOM, no_room
 from etcdpilot.libs.salvage.places import DataPlaces, find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
@@ -61,6 +61,7 @@ async def salvage_unpacked(order: SalvageOrder) -> SalvagedFile:
 
 def salvage_to_file(order: SalvageOrder) -> SalvagedFile:
     """Nothing that exists is changed."""
+    require_sqlite()
     from etcdpilot.libs.salvage.salvaging import salvage
 
     keys = order.keys or order.out.with_name(f"{order.out.name}.keys.jsonl")

@@ -23,7 +23,7 @@ from etcdpilot.backups.checking import backups, judge, snapshot_named
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.saving import save_to_store
-from etcdpilot.backups.unpacking import BackupInput, damage_in, within
+from etcdpilot.backups.unpacking import BackupInput, damage_in, require_sqlite, within
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -33,7 +33,6 @@ from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
-from etcdpilot.libs.salvage.salvaging import salvage
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.libs.snapshot.values import Expected
@@ -99,6 +98,7 @@ class SurvivorCollector:
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
     async def gather(self) -> AsyncIterator[str]:
+        require_sqlite()
         async with self.copies:
             for name in (*self.running, *self.stopped):
                 async for doing in self.examine(name):
@@ -272,6 +272,8 @@ class SurvivorCollector:
         self, name: str, out: Path, base: BackupInput | None
     ) -> tuple[Salvage, Survivor]:
         """ClusterFailed if its data gives nothing, or is not of this cluster."""
+        from etcdpilot.libs.salvage.salvaging import salvage
+
         data = self.incomplete[name]
         out.unlink(missing_ok=True)
         try:
