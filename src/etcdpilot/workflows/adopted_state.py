@@ -163,7 +163,8 @@ async def encrypted_members(
     raise ClusterFailed(
         f"No member of {wanted.name} was found on its hosts, so its certificates cannot be found.",
         why="".join(failures[:1]),
-        remedy="Start one member as it was started before, and run this again.",
+        remedy="If you have changed paths or units in the cluster file, set them back until the first change is done. "
+        "Otherwise start one member as it was started before. Then run this again.",
     )
 
 
