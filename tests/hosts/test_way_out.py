@@ -81,7 +81,7 @@ def test_a_tutorial_cluster_reaches_3_6_with_all_its_keys(
         until(lambda k=key, v=value: v2_etcdctl(three_hosts, layout, "set", k, v) == v, 60)
     site = Site(three_hosts, tmp_path)
     site.write(site.run("adopt", "--name", site.name, *(each.address for each in hosts)).stdout)
-    assert site.healthy()
+    until(site.healthy, 60)  # a quorum was enough for the keys, so a member may still be starting
     assert "VER-005" in site.run("doctor", code=None).stdout
     assert "2 v2 keys" in site.run("backup", "save").stdout
 
