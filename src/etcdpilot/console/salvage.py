@@ -21,11 +21,6 @@ UNCHECKED = (
 )
 
 
-def salvage_text(result: Salvage) -> str:
-    """What is damaged, what the result has, and what it lacks."""
-    return "\n".join([*damage_lines(result), *result_lines(result), *note_lines(result)])
-
-
 def salvaged_file_text(saved: SalvagedFile) -> str:
     result = saved.result
     lines = [*damage_lines(result), *result_lines(result)]
