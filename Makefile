@@ -35,7 +35,8 @@ test-unit: $(STAMP)     ## test without etcd, within a minute
 test-all: $(STAMP) lab  ## run all tests, as root also those on real hosts; takes half an hour
 	@$(PYTEST) -n 3 $(WITHOUT_HOSTS) && \
 	$(PYTEST) -n 3 tests/hosts && \
-	$(PYTEST) --exitfirst tests/kubernetes
+	$(PYTEST) --exitfirst tests/kubernetes --ignore tests/kubernetes/pods && \
+	$(PYTEST) tests/kubernetes/pods
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
 # hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if test hosts are not possible.
@@ -74,7 +75,8 @@ faults-tests-hosts: $(STAMP) lab
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 tests/hosts
 
 faults-kubernetes: $(STAMP) lab
-	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --exitfirst tests/kubernetes
+	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
+	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q tests/kubernetes/pods
 
 faults-changes: $(STAMP) lab
 	@$(BIN)/python lab/faults --seed $(SEED) --share $(SHARE)

@@ -1,5 +1,5 @@
-"""A cluster that kubeadm builds on the hosts of a lab. All its nodes are control plane nodes, and
-they also run ordinary pods."""
+"""A cluster that kubeadm builds on the hosts of a lab. Control plane nodes also run ordinary
+pods."""
 
 from __future__ import annotations
 
@@ -82,11 +82,12 @@ class Kubeadm:
             cluster.build(nodes)
             yield cluster
 
-    def build(self, nodes: int) -> None:
-        """Prepare all hosts, which must be clean, and build the cluster on the first ones."""
+    def build(self, nodes: int, **settings: Any) -> None:
+        """Prepare all hosts, which must be clean, and build the control plane on the first ones.
+        `settings`: more keys of the ClusterConfiguration."""
         for host in self.lab.hosts:
             self.prepare(host)
-        self._init()
+        self._init(settings)
         for host in self.lab.hosts[1:nodes]:
             self.join(host)
 
@@ -120,17 +121,25 @@ class Kubeadm:
         """Add a prepared host as a control plane node."""
         upload = "kubeadm init phase upload-certs --upload-certs --config /root/kubeadm.yaml"
         key = self.first.run(upload, timeout=PATIENCE).stdout.split()[-1]
+        self._join(host, controlPlane={"certificateKey": key})
+        self.settle(host)
+
+    def join_worker(self, host: Host) -> None:
+        """Add a prepared host that has no API server and no etcd."""
+        self._join(host)
+        self.wait_for(f"wait --for=condition=Ready node/{host.name} --timeout=10s")
+
+    def _join(self, host: Host, **role: Any) -> None:
         words = self.first.output_of("kubeadm token create --print-join-command").split()
         token = {"apiServerEndpoint": words[2], "token": words[4], "caCertHashes": [words[6]]}
         joining = {
             "apiVersion": _KUBEADM,
             "kind": "JoinConfiguration",
             "discovery": {"bootstrapToken": token},
-            "controlPlane": {"certificateKey": key},
             "nodeRegistration": {"imagePullPolicy": "Never", "taints": []},
+            **role,
         }
         _kubeadm(host, "join", joining)
-        self.settle(host)
 
     def settle(self, host: Host) -> None:
         """After `kubeadm init` or `join`: let the node use its own API server, and wait for it."""
@@ -154,7 +163,7 @@ class Kubeadm:
                     raise LabError(f"{problem}\n{last_logs(on or self.first)}") from None
             time.sleep(1)
 
-    def _init(self) -> None:
+    def _init(self, settings: dict[str, Any]) -> None:
         init = {
             "apiVersion": _KUBEADM,
             "kind": "InitConfiguration",
@@ -168,6 +177,7 @@ class Kubeadm:
             "controlPlaneEndpoint": f"{API}:6443",
             "etcd": {"local": {"imageTag": self._etcd_tag}},
             "dns": {"imageTag": DNS_TAG},
+            **settings,
         }
         _kubeadm(self.first, "init", init, cluster, _KUBELET, _PROXY)
         patch = shlex.quote(json.dumps({"data": {"Corefile": _COREFILE}}))
