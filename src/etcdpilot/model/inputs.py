@@ -39,6 +39,7 @@ SECRET = InputKind(
     "`password-file`, `--passphrase-file`, `$ETCDPILOT_CA_PASSPHRASE_FILE`, `state take-over --key`",
 )
 CREDENTIALS = InputKind("a credentials file", MIB, "`backup.credentials-file`")
+KUBECONFIG = InputKind("a kubeconfig", 4 * MIB, "`--kubeconfig`, `$KUBECONFIG`")
 BACKUP_MANIFEST = InputKind("the manifest of a backup", 4 * MIB, "beside a snapshot", 100)
 STATE_EXPORT = InputKind("an exported state directory", 64 * MIB, "`state import`")
 CONSUMER_TEMPLATE = InputKind(

@@ -1,0 +1,1 @@
+"""Kubernetes' API: kubeconfigs, requests, and ports that are forwarded to pods."""

@@ -1,0 +1,394 @@
+"""`KubeApi` for a real API server."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Mapping,
+    Sequence,
+)
+from contextlib import aclosing, suppress
+from typing import Any, TypeVar
+from urllib.parse import quote
+
+from etcdpilot.kube.background import begin, each_from_there, there
+from etcdpilot.kube.channels import V4, V5, ChannelSocket, ForwardedPort
+from etcdpilot.kube.errors import KubeExpired, KubeNotFound, KubeRejected, KubeTooBusy
+from etcdpilot.kube.interface import (
+    POD,
+    ExecOutcome,
+    KubeChange,
+    KubeKind,
+    KubeObject,
+    PatchStyle,
+    PodStream,
+)
+from etcdpilot.kube.kubeconfig import KubeAccess
+from etcdpilot.kube.transport import ANSWER_SECONDS, KubeTransport
+
+T = TypeVar("T")
+PAGE = 500
+WATCH_SECONDS = 240  # then the server ends it, so a longer silence is a broken connection
+LONGEST_LOG, LONGEST_STDERR = 16 << 20, 1 << 16
+PATCH_TYPES = {"merge": "merge-patch", "strategic": "strategic-merge-patch", "json": "json-patch"}
+STDIN, STDOUT, STDERR, STATUS, CLOSE = 0, 1, 2, 3, 255
+
+
+def path_of(kind: KubeKind, namespace: str, name: str = "", part: str = "") -> str:
+    root = "apis" if "/" in kind.api_version else "api"
+    scope = ("namespaces", namespace) if namespace and kind.namespaced else ()
+    # Dots are encoded, so that no name is taken for a step of the path.
+    words = (quote(x, safe="") for x in (*scope, kind.plural, name, part) if x)
+    steps = (x if x.strip(".") else x.replace(".", "%2E") for x in words)
+    return f"/{root}/{kind.api_version}/{'/'.join(steps)}"
+
+
+def described(verb: str, kind: KubeKind, namespace: str, name: str = "", part: str = "") -> str:
+    """In the words of RBAC: `get pods/log etcd-0 in the namespace default`."""
+    resource = f"{kind.plural}/{part}" if part else kind.plural
+    place = f"in the namespace {namespace}" if namespace and kind.namespaced else ""
+    return " ".join(filter(None, (verb, resource, name, place)))
+
+
+def address_of(document: KubeObject) -> tuple[KubeKind, str, str]:
+    metadata = document["metadata"]
+    return KubeKind.of(document), metadata.get("namespace", ""), metadata.get("name", "")
+
+
+class KubeClient:
+    def __init__(self, access: KubeAccess) -> None:
+        self.server, self.context = access.server, access.context
+        self.namespace, self.inside = access.namespace, access.inside
+        self._transport = KubeTransport(access)
+
+    def blocking(self, work: Coroutine[Any, Any, T]) -> T:
+        running = begin(work)
+        try:
+            return running.result()
+        finally:
+            running.cancel()
+
+    async def _fetch(
+        self, doing: str, method: str, path: str, query: Mapping[str, Any], **more: Any
+    ) -> bytes:
+        async def fetch() -> bytes:
+            response = await self._transport.send(doing, method, path, query, **more)
+            return await self._transport.body_of(doing, response)
+
+        return await there(fetch())
+
+    async def _call(
+        self, doing: str, method: str, path: str, query: Mapping[str, Any], **more: Any
+    ) -> KubeObject:
+        return self._parsed(doing, await self._fetch(doing, method, path, query, **more))
+
+    def _parsed(self, doing: str, answer: bytes | str) -> KubeObject:
+        with suppress(ValueError):
+            if isinstance(document := json.loads(answer), dict):
+                return document
+        raise self._transport.unreachable(doing, "Another program answers there.")
+
+    async def get(self, kind: KubeKind, namespace: str, name: str) -> KubeObject | None:
+        doing = described("get", kind, namespace, name)
+        try:
+            return await self._call(doing, "GET", path_of(kind, namespace, name), {})
+        except KubeNotFound:
+            return None
+
+    async def list(
+        self, kind: KubeKind, namespace: str, *, labels: str = "", fields: str = ""
+    ) -> Sequence[KubeObject]:
+        selectors = {"labelSelector": labels, "fieldSelector": fields}
+        return (await self._listing(kind, namespace, selectors))[0]
+
+    async def _listing(
+        self, kind: KubeKind, namespace: str, selectors: Mapping[str, str]
+    ) -> tuple[Sequence[KubeObject], str]:
+        doing, path = described("list", kind, namespace), path_of(kind, namespace)
+        typed = {"apiVersion": kind.api_version, "kind": kind.name}  # items come without them
+        items, position = [], ""
+        while True:
+            query = {**selectors, "limit": PAGE, "continue": position}
+            page = await self._call(doing, "GET", path, query)
+            items += [typed | each for each in page.get("items") or ()]
+            metadata = page.get("metadata") or {}
+            if not (position := metadata.get("continue", "")):
+                return items, metadata.get("resourceVersion", "")
+
+    async def create(self, document: KubeObject) -> KubeObject:
+        kind, namespace, name = address_of(document)
+        doing, query = described("create", kind, namespace, name), {"fieldManager": "etcdpilot"}
+        return await self._call(doing, "POST", path_of(kind, namespace), query, body=document)
+
+    async def replace(self, document: KubeObject, *, part: str = "") -> KubeObject:
+        address = (*address_of(document), part)
+        doing, query = described("update", *address), {"fieldManager": "etcdpilot"}
+        return await self._call(doing, "PUT", path_of(*address), query, body=document)
+
+    async def apply(
+        self, document: KubeObject, *, part: str = "", manager: str = "etcdpilot"
+    ) -> KubeObject:
+        address = (*address_of(document), part)
+        return await self._call(
+            described("patch", *address),
+            "PATCH",
+            path_of(*address),
+            {"fieldManager": manager, "force": "true"},
+            body=document,
+            headers={"Content-Type": "application/apply-patch+yaml"},
+        )
+
+    async def patch(
+        self,
+        kind: KubeKind,
+        namespace: str,
+        name: str,
+        change: Any,
+        *,
+        style: PatchStyle = "merge",
+        part: str = "",
+    ) -> KubeObject:
+        return await self._call(
+            described("patch", kind, namespace, name, part),
+            "PATCH",
+            path_of(kind, namespace, name, part),
+            {"fieldManager": "etcdpilot"},
+            body=change,
+            headers={"Content-Type": f"application/{PATCH_TYPES[style]}+json"},
+        )
+
+    async def delete(
+        self,
+        kind: KubeKind,
+        namespace: str,
+        name: str,
+        *,
+        uid: str = "",
+        version: str = "",
+        orphan: bool = False,
+        force: bool = False,
+    ) -> bool:
+        if not name:
+            raise ValueError("Without a name, Kubernetes would delete all of that kind.")
+        conditions = {"uid": uid, "resourceVersion": version}
+        options = {
+            "preconditions": {key: value for key, value in conditions.items() if value},
+            "propagationPolicy": "Orphan" if orphan else "Background",
+            "gracePeriodSeconds": 0 if force else None,
+        }
+        doing = described("delete", kind, namespace, name)
+        try:
+            await self._call(doing, "DELETE", path_of(kind, namespace, name), {}, body=options)
+        except KubeNotFound:
+            return False
+        return True
+
+    async def evict(self, namespace: str, pod: str, *, uid: str = "") -> bool:
+        address = (POD, namespace, pod, "eviction")
+        eviction = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"namespace": namespace, "name": pod},
+            "deleteOptions": {"preconditions": {"uid": uid} if uid else {}},
+        }
+        doing = described("create", *address)
+        try:
+            await self._call(doing, "POST", path_of(*address), {}, body=eviction, insists=False)
+        except KubeNotFound:
+            pass
+        except KubeTooBusy:
+            return False
+        return True
+
+    def watch(
+        self, kind: KubeKind, namespace: str, *, labels: str = "", fields: str = ""
+    ) -> AsyncIterator[KubeChange]:
+        selectors = {"labelSelector": labels, "fieldSelector": fields}
+        return each_from_there(self._changes(kind, namespace, selectors))
+
+    async def _changes(
+        self, kind: KubeKind, namespace: str, selectors: Mapping[str, str]
+    ) -> AsyncGenerator[KubeChange, None]:
+        """If the history is compacted, a new list is compared with what the caller knows."""
+        known: dict[str, KubeObject] = {}
+        while True:
+            items, version = await self._listing(kind, namespace, selectors)
+            before, known = known, {each["metadata"]["uid"]: each for each in items}
+            for uid in before.keys() - known.keys():
+                yield KubeChange("DELETED", before[uid])
+            for uid, each in known.items():
+                if each != before.get(uid):
+                    yield KubeChange("MODIFIED" if uid in before else "ADDED", each)
+            with suppress(KubeExpired):
+                async with aclosing(self._since(kind, namespace, selectors, version)) as changes:
+                    async for change in changes:
+                        known[change.object["metadata"]["uid"]] = change.object
+                        if change.type == "DELETED":
+                            del known[change.object["metadata"]["uid"]]
+                        yield change
+
+    async def _since(
+        self, kind: KubeKind, namespace: str, selectors: Mapping[str, str], version: str
+    ) -> AsyncGenerator[KubeChange, None]:
+        doing, path = described("watch", kind, namespace), path_of(kind, namespace)
+        query = {**selectors, "watch": "true", "allowWatchBookmarks": "true"}
+        while True:
+            query |= {"resourceVersion": version, "timeoutSeconds": str(WATCH_SECONDS)}
+            lines = self._lines(doing, path, query, WATCH_SECONDS + ANSWER_SECONDS)
+            async with aclosing(lines):
+                async for line in lines:
+                    event = self._parsed(doing, line)
+                    subject = event["object"]
+                    if event["type"] == "ERROR":
+                        code, message = subject.get("code", 500), subject.get("message", "")
+                        raise self._transport.refusal(doing, code, message)
+                    version = subject["metadata"]["resourceVersion"]
+                    if event["type"] != "BOOKMARK":
+                        yield KubeChange(event["type"], subject)
+            await asyncio.sleep(0.2)  # a proxy may end each watch at once
+
+    async def _lines(
+        self, doing: str, path: str, query: Mapping[str, Any], patience: float | None
+    ) -> AsyncGenerator[str, None]:
+        response = await self._transport.send(doing, "GET", path, query, patience=patience)
+        begun = b""
+        try:
+            with self._transport.translated(doing):
+                async for piece in response.aiter_bytes():
+                    *lines, begun = (begun + piece).split(b"\n")
+                    for line in lines:
+                        yield line.decode(errors="replace")
+            if begun:
+                yield begun.decode(errors="replace")
+        finally:
+            await response.aclose()
+
+    async def logs(
+        self,
+        namespace: str,
+        pod: str,
+        *,
+        container: str = "",
+        lines: int = 200,
+        previous: bool = False,
+    ) -> str:
+        address = (POD, namespace, pod, "log")
+        query = {"container": container, "tailLines": lines, "previous": previous}
+        query["limitBytes"] = LONGEST_LOG
+        text = await self._fetch(described("get", *address), "GET", path_of(*address), query)
+        return text.decode(errors="replace")
+
+    def follow_logs(
+        self, namespace: str, pod: str, *, container: str = "", lines: int = 200
+    ) -> AsyncIterator[str]:
+        address = (POD, namespace, pod, "log")
+        query = {"container": container, "tailLines": lines, "follow": True}
+        doing = described("get", *address)
+        return each_from_there(self._lines(doing, path_of(*address), query, None))
+
+    async def exec(
+        self,
+        namespace: str,
+        pod: str,
+        command: Sequence[str],
+        *,
+        container: str = "",
+        stdin: bytes | AsyncIterable[bytes] | None = None,
+        stdout: Callable[[bytes], Awaitable[None]] | None = None,
+    ) -> ExecOutcome:
+        address = (POD, namespace, pod, "exec")
+        doing = described("get", *address)
+        query = {"container": container, "command": tuple(command), "stdin": stdin is not None}
+        query |= {"stdout": True, "stderr": True}
+        channels = await there(
+            ChannelSocket.open(self._transport, doing, path_of(*address), query, f"{V5}, {V4}")
+        )
+        tasks: list[asyncio.Future[Any]] = []
+        try:
+            if stdin is not None and channels.protocol != V5:
+                why = "Kubernetes before 1.30 cannot pass on the end of the input."
+                raise KubeRejected(self.server, f"Cannot send data to the pod {pod}.", why=why)
+            reading = asyncio.ensure_future(self._outcome(doing, channels, stdout))
+            tasks = [reading, asyncio.ensure_future(feed(channels, stdin))]
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            if tasks[1].done():
+                tasks[1].result()
+            return await reading
+        finally:
+            for task in tasks:
+                task.cancel()
+            begin(channels.close())
+
+    async def _outcome(
+        self,
+        doing: str,
+        channels: ChannelSocket,
+        stdout: Callable[[bytes], Awaitable[None]] | None,
+    ) -> ExecOutcome:
+        kept = {STDOUT: bytearray(), STDERR: bytearray(), STATUS: bytearray()}
+        while (message := await there(channels.receive())) is not None:
+            channel, data = message
+            if channel == STDOUT and stdout:
+                await stdout(data)
+            elif channel in kept:
+                kept[channel] += data
+                del kept[STDERR][:-LONGEST_STDERR]
+        if not kept[STATUS]:
+            raise self._transport.unreachable(doing, "The connection ended before the command did.")
+        status = self._parsed(doing, bytes(kept[STATUS]))
+        causes = (status.get("details") or {}).get("causes") or ()
+        code = next((int(x["message"]) for x in causes if x.get("reason") == "ExitCode"), 0)
+        if status.get("status") != "Success" and not code:
+            raise self._transport.refusal(doing, 400, status.get("message", ""))
+        return ExecOutcome(code, bytes(kept[STDOUT]), bytes(kept[STDERR]))
+
+    async def forward(self, namespace: str, pod: str, port: int) -> PodStream:
+        address = (POD, namespace, pod, "portforward")
+        doing, path = described("get", *address), path_of(*address)
+        opening = ChannelSocket.open(self._transport, doing, path, {"ports": port}, V4)
+        return PortFromThere(ForwardedPort(await there(opening)))
+
+
+async def feed(channels: ChannelSocket, source: bytes | AsyncIterable[bytes] | None) -> None:
+    """If the command ends early, its outcome says why. An error of `source` is raised, and the
+    command sees no regular end of its input."""
+
+    async def sent(channel: int, data: bytes) -> bool:
+        try:
+            await there(channels.send(channel, data))
+        except ConnectionResetError:
+            return False
+        return True
+
+    if source is None:
+        return
+    if isinstance(source, bytes):
+        await sent(STDIN, source)
+    else:
+        async for piece in source:
+            if not await sent(STDIN, piece):
+                return
+    await sent(CLOSE, bytes((STDIN,)))
+
+
+class PortFromThere:
+    """A `PodStream` for any event loop."""
+
+    def __init__(self, port: ForwardedPort) -> None:
+        self._port = port
+
+    async def read(self) -> bytes:
+        return await there(self._port.read())
+
+    async def write(self, data: bytes) -> None:
+        await there(self._port.write(data))
+
+    async def close(self) -> None:
+        await there(self._port.close())

@@ -1,0 +1,320 @@
+"""Finds the API server and the login as kubectl does: --kubeconfig, then the files of $KUBECONFIG,
+then ~/.kube/config, then the service account of our own pod."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import ipaddress
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import field
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import yaml
+
+from etcdpilot.files.pem_files import clean_pem, read_pem
+from etcdpilot.files.reading import read_text
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import KUBECONFIG, SECRET
+from etcdpilot.model.sentences import listed
+
+SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+SECTIONS = ("cluster", "context", "user")
+
+
+@dataclass(frozen=True, slots=True)
+class LoginProgram:
+    """An exec plugin. `request` is what it gets in $KUBERNETES_EXEC_INFO."""
+
+    command: tuple[str, ...]
+    environment: Mapping[str, str] = field(repr=False)
+    request: Mapping[str, Any]
+    may_ask: bool
+    install_hint: str
+
+
+@dataclass(frozen=True, slots=True)
+class KubeCredentials:
+    authorization: str = field(default="", repr=False)  # the value of the header
+    certificate: bytes = b""
+    key: bytes = field(default=b"", repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class KubeAccess:
+    """`source` names where the login is from, for messages. `headers` are for impersonation."""
+
+    server: str
+    source: str
+    context: str = ""
+    namespace: str = "default"
+    inside: bool = False
+    ca: bytes = b""
+    verifies: bool = True
+    server_name: str = ""
+    proxy: str = field(default="", repr=False)
+    credentials: KubeCredentials = field(default_factory=KubeCredentials)
+    token_file: Path | None = None
+    program: LoginProgram | None = None
+    headers: tuple[tuple[str, str], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigEntry:
+    """A cluster, context or user. Its paths are relative to its own file."""
+
+    file: Path
+    title: str
+    values: Mapping[str, Any] = field(repr=False)
+
+    def wrong(self, why: str) -> SpecError:
+        return SpecError(f"The {self.title} in {self.file} cannot be used.", why=why)
+
+    def text(self, key: str) -> str:
+        value = self.values.get(key)
+        if isinstance(value, dict | list):
+            raise self.wrong(f"`{key}` must be a text.")
+        return "" if value is None else str(value).strip()
+
+    def part(self, key: str) -> ConfigEntry:
+        value = self.values.get(key) or {}
+        if not isinstance(value, dict):
+            raise self.wrong(f"`{key}` must be a mapping.")
+        return ConfigEntry(self.file, self.title, value)
+
+    def items(self, key: str, of: type = object) -> list[Any]:
+        value = self.values.get(key) or []
+        if not isinstance(value, list) or not all(isinstance(each, of) for each in value):
+            raise self.wrong(f"`{key}` must be a list{' of mappings' if of is dict else ''}.")
+        return value
+
+    def path(self, key: str) -> Path | None:
+        return self.file.parent / self.text(key) if self.text(key) else None
+
+    def pem(self, key: str, *, is_key: bool = False) -> bytes:
+        if encoded := self.text(f"{key}-data"):
+            try:
+                data = base64.b64decode("".join(encoded.split()), validate=True)
+            except (binascii.Error, ValueError):
+                raise self.wrong(f"`{key}-data` is not base64.") from None
+            return clean_pem(data, f"{key}-data of the {self.title} in {self.file}", is_key=is_key)
+        path = self.path(key)
+        return read_pem(path, is_key=is_key) if path else b""
+
+
+def find_access(
+    kubeconfig: str, context: str, environment: Mapping[str, str], account: Path = SERVICE_ACCOUNT
+) -> KubeAccess:
+    """SpecError with the cause if there is none."""
+    named = [each for each in environment.get("KUBECONFIG", "").split(os.pathsep) if each]
+    usual = Path(environment.get("HOME") or "~", ".kube", "config")
+    candidates = [Path(each).expanduser() for each in ([kubeconfig] if kubeconfig else named)]
+    candidates = list(dict.fromkeys(candidates)) or [usual.expanduser()]
+    files = candidates if kubeconfig else [each for each in candidates if may_exist(each)]
+    if files:
+        return from_files(files, context, environment)
+    if not context and not named and environment.get("KUBERNETES_SERVICE_HOST"):
+        return from_account(account, environment)
+    raise SpecError(
+        "There is no kubeconfig.",
+        why=f"Looked for {listed(tuple(map(str, candidates)))}.",
+        remedy="Name the file that you use with kubectl, with --kubeconfig or $KUBECONFIG.",
+    )
+
+
+def may_exist(path: Path) -> bool:
+    try:
+        return path.exists()
+    except OSError:
+        return True  # reading it gives the cause
+
+
+def from_account(account: Path, environment: Mapping[str, str]) -> KubeAccess:
+    if not (account / "token").exists():
+        raise SpecError(
+            "There is no kubeconfig, and this pod has no token of a service account.",
+            remedy="Set `automountServiceAccountToken: true` in the pod, or pass --kubeconfig.",
+        )
+    host = environment["KUBERNETES_SERVICE_HOST"]
+    port = environment.get("KUBERNETES_SERVICE_PORT", "443")
+    server = f"https://{f'[{host}]' if ':' in host else host}:{port}"
+    return KubeAccess(
+        server,
+        "the service account of this pod",
+        namespace=read_text(account / "namespace", SECRET).strip(),
+        inside=True,
+        ca=read_pem(account / "ca.crt"),
+        proxy=proxy_for(server, environment),
+        token_file=account / "token",
+    )
+
+
+def read_config(file: Path) -> ConfigEntry:
+    try:
+        document = yaml.load(read_text(file, KUBECONFIG), Loader=yaml.SafeLoader)
+    except yaml.MarkedYAMLError as error:  # its own text quotes the line, which may have a token
+        place = f"Line {error.problem_mark.line + 1}: " if error.problem_mark else ""
+        raise SpecError(f"{file} is not valid YAML.", why=f"{place}{error.problem}.") from None
+    except (yaml.YAMLError, RecursionError, ValueError):
+        raise SpecError(f"{file} is not valid YAML.") from None
+    if not isinstance(document, dict | None) or (document or {}).get("kind", "Config") != "Config":
+        raise SpecError(
+            f"{file} is not a kubeconfig.", why="It must have `clusters`, `contexts` and `users`."
+        )
+    return ConfigEntry(file, "kubeconfig", document or {})
+
+
+def from_files(files: Sequence[Path], context: str, environment: Mapping[str, str]) -> KubeAccess:
+    """The first file that has an entry, or a current context, decides on it."""
+    entries: dict[tuple[str, str], ConfigEntry] = {}
+    for config in map(read_config, files):
+        context = context or config.text("current-context")
+        for section in SECTIONS:
+            for values in config.items(f"{section}s", dict):
+                name = str(values.get("name", ""))
+                entry = ConfigEntry(config.file, f"{section} {name}", values).part(section)
+                entries.setdefault((section, name), entry)
+    where = listed(tuple(map(str, files)))
+    if ("context", context) not in entries:
+        raise no_such_context(context, where, [x for kind, x in entries if kind == "context"])
+    chosen = entries["context", context]
+
+    def linked(section: str) -> ConfigEntry:
+        name = chosen.text(section)
+        if section == "user" and not name:
+            return ConfigEntry(chosen.file, "user", {})
+        if (section, name) not in entries:
+            raise chosen.wrong(f"Its {section} `{name}` is not in {where}.")
+        return entries[section, name]
+
+    cluster, user = linked("cluster"), linked("user")
+    server = server_of(cluster)
+    return KubeAccess(
+        server,
+        f"the context {context} of {chosen.file}",
+        context,
+        chosen.text("namespace") or "default",
+        ca=cluster.pem("certificate-authority"),
+        verifies=cluster.values.get("insecure-skip-tls-verify") is not True,
+        server_name=cluster.text("tls-server-name"),
+        proxy=cluster.text("proxy-url") or proxy_for(server, environment),
+        credentials=credentials_of(user),
+        token_file=user.path("tokenFile"),
+        program=program_of(user, cluster),
+        headers=impersonation_of(user),
+    )
+
+
+def no_such_context(context: str, where: str, known: Sequence[str]) -> SpecError:
+    what = (
+        f"There is no context {context} in {where}."
+        if context
+        else f"No context is current in {where}."
+    )
+    if not known:
+        return SpecError(what, why="It has no contexts.", remedy="Pass another with --kubeconfig.")
+    return SpecError(
+        what,
+        remedy=Remedy(
+            "Choose one, with one more option:",
+            *(Command.shell("--context {}", each) for each in sorted(known)[:20]),
+        ),
+    )
+
+
+def server_of(cluster: ConfigEntry) -> str:
+    server = cluster.text("server").rstrip("/")
+    server = server if "://" in server else f"https://{server}"
+    try:
+        parts = urlsplit(server)
+        is_url = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        is_url = False
+    if not is_url or not server.isprintable() or " " in server:
+        raise cluster.wrong("`server` must be a URL, such as https://10.0.0.1:6443.")
+    return server
+
+
+def credentials_of(user: ConfigEntry) -> KubeCredentials:
+    certificate, key = user.pem("client-certificate"), user.pem("client-key", is_key=True)
+    if bool(certificate) != bool(key):
+        raise user.wrong("It needs both `client-certificate` and `client-key`.")
+    provider = user.part("auth-provider")
+    token = user.text("token") or provider.part("config").text("id-token")
+    if provider.values and not token and not user.values.get("exec"):
+        raise user.wrong(
+            f"The auth-provider {provider.text('name')} is not supported. Use its exec plugin."
+        )
+    if not (token.isascii() and token.isprintable()):
+        raise user.wrong("Its token has a line break, or a character that is not ASCII.")
+    if token:
+        return KubeCredentials(f"Bearer {token}", certificate, key)
+    if user.text("username"):
+        pair = f"{user.text('username')}:{user.text('password')}".encode()
+        return KubeCredentials(f"Basic {base64.b64encode(pair).decode()}", certificate, key)
+    return KubeCredentials("", certificate, key)
+
+
+def program_of(user: ConfigEntry, cluster: ConfigEntry) -> LoginProgram | None:
+    plugin = user.part("exec")
+    if not plugin.values:
+        return None
+    command = plugin.text("command")
+    if not command:
+        raise user.wrong("`exec` has no `command`.")
+    spec: dict[str, Any] = {}
+    if plugin.values.get("provideClusterInfo") is True:
+        extensions = {x.get("name"): x.get("extension") for x in cluster.items("extensions", dict)}
+        spec["cluster"] = {
+            "server": cluster.text("server"),
+            "tls-server-name": cluster.text("tls-server-name"),
+            "certificate-authority-data": base64.b64encode(
+                cluster.pem("certificate-authority")
+            ).decode(),
+            "config": extensions.get("client.authentication.k8s.io/exec"),
+        }
+    program = str((user.file.parent / command).absolute()) if os.sep in command else command
+    return LoginProgram(
+        (program, *map(str, plugin.items("args"))),
+        {str(x.get("name")): str(x.get("value", "")) for x in plugin.items("env", dict)},
+        {"apiVersion": plugin.text("apiVersion"), "kind": "ExecCredential", "spec": spec},
+        may_ask=plugin.text("interactiveMode") != "Never",
+        install_hint=plugin.text("installHint"),
+    )
+
+
+def impersonation_of(user: ConfigEntry) -> tuple[tuple[str, str], ...]:
+    headers = [("Impersonate-User", user.text("as")), ("Impersonate-Uid", user.text("as-uid"))]
+    headers += [("Impersonate-Group", str(each)) for each in user.items("as-groups")]
+    extra = user.part("as-user-extra")
+    headers += [(f"Impersonate-Extra-{k}", str(x)) for k in extra.values for x in extra.items(k)]
+    return tuple(each for each in headers if each[1])
+
+
+def proxy_for(server: str, environment: Mapping[str, str]) -> str:
+    """By the rules of Go, which kubectl follows: $NO_PROXY may have networks, and the loopback
+    address never goes through a proxy."""
+
+    def variable(name: str) -> str:
+        return environment.get(name.upper()) or environment.get(name, "")
+
+    parts = urlsplit(server)
+    proxy, host = variable(f"{parts.scheme}_proxy"), parts.hostname or ""
+    port = parts.port or (443 if parts.scheme == "https" else 80)
+    exceptions = ["localhost", "127.0.0.0/8", "::1", *variable("no_proxy").lower().split(",")]
+    if not proxy or any(covers(x.strip().removesuffix(f":{port}"), host) for x in exceptions):
+        return ""
+    return proxy if "://" in proxy else f"http://{proxy}"
+
+
+def covers(exception: str, host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host) in ipaddress.ip_network(exception.strip("[]"), False)
+    except ValueError:
+        domain = exception.lstrip("*.")
+        return exception in ("*", host) or (bool(domain) and host.endswith(f".{domain}"))

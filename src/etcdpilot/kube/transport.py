@@ -1,0 +1,199 @@
+"""HTTP to the API server: TLS, proxy and login, and the cause of each failure as our own error."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import socket
+import ssl
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+from urllib.parse import urlsplit
+
+import httpx2
+
+from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.kube import errors
+from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials
+from etcdpilot.kube.login import KubeLogin
+from etcdpilot.model.errors import SpecError
+
+CONNECT_SECONDS, ANSWER_SECONDS = 10.0, 30.0
+ATTEMPTS = 4
+BY_STATUS = {
+    401: errors.KubeUnauthorized,
+    403: errors.KubeForbidden,
+    404: errors.KubeNotFound,
+    409: errors.KubeConflict,
+    410: errors.KubeExpired,
+    429: errors.KubeTooBusy,
+}
+BROKEN = (httpx2.ReadError, httpx2.WriteError, httpx2.RemoteProtocolError)
+
+
+class KubeTransport:
+    """Belongs to one event loop. `doing` completes "Cannot …", such as `list pods in default`."""
+
+    def __init__(self, access: KubeAccess) -> None:
+        self._access, self._login = access, KubeLogin(access)
+        self._pools: dict[bytes, httpx2.AsyncHTTPTransport] = {}
+
+    async def send(
+        self,
+        doing: str,
+        method: str,
+        path: str,
+        query: Mapping[str, Any],
+        *,
+        body: Any = None,
+        headers: Mapping[str, str] | None = None,
+        patience: float | None = ANSWER_SECONDS,
+        insists: bool = True,
+    ) -> httpx2.Response:
+        """A successful response, whose body is still to be read. A request is only repeated if that
+        cannot change anything twice. `insists`: also if the server is too busy."""
+        renewed = False
+        for left in reversed(range(ATTEMPTS)):
+            credentials = await self._login.credentials()
+            request = self._request(method, path, query, body, headers or {}, patience)
+            if credentials.authorization:
+                request.headers["Authorization"] = credentials.authorization
+            with self.translated(doing):
+                try:
+                    response = await self._pool(credentials).handle_async_request(request)
+                except BROKEN:
+                    if method == "GET" and left:
+                        continue
+                    raise
+                if response.status_code < 300:
+                    return response
+                said = await self.body_of(doing, response)
+            if response.status_code == 401 and self._login.is_renewable and not renewed and left:
+                self._login.forget(credentials)
+                renewed = True
+            elif response.status_code == 429 and insists and left:
+                wait = response.headers.get("Retry-After", "")
+                await asyncio.sleep(min(int(wait), 5) if wait.isdecimal() else 1)
+            else:
+                break
+        raise self.refusal(doing, response.status_code, message_in(said))
+
+    async def body_of(self, doing: str, response: httpx2.Response) -> bytes:
+        with self.translated(doing):
+            try:
+                return await response.aread()
+            finally:
+                await response.aclose()
+
+    def _request(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, Any],
+        body: Any,
+        headers: Mapping[str, str],
+        patience: float | None,
+    ) -> httpx2.Request:
+        access = self._access
+        usual = {"Accept": "application/json, */*", "User-Agent": "etcdpilot"}
+        if body is not None:
+            usual["Content-Type"] = "application/json"
+        limits = {"connect": CONNECT_SECONDS, "read": patience, "write": ANSWER_SECONDS}
+        return httpx2.Request(
+            method,
+            access.server + path,
+            params={name: value for name, value in query.items() if value != ""},
+            headers=[*(usual | dict(headers)).items(), *access.headers],
+            content=None if body is None else json.dumps(body).encode(),
+            extensions={"timeout": limits, "sni_hostname": access.server_name or None},
+        )
+
+    def _pool(self, credentials: KubeCredentials) -> httpx2.AsyncHTTPTransport:
+        if credentials.certificate not in self._pools:
+            access = self._access
+            try:
+                self._pools[credentials.certificate] = httpx2.AsyncHTTPTransport(
+                    verify=self._tls(credentials),
+                    proxy=access.proxy or None,
+                    limits=httpx2.Limits(max_connections=None, max_keepalive_connections=8),
+                    socket_options=[(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)],
+                )
+            except (ValueError, httpx2.InvalidURL):
+                raise SpecError(
+                    f"The proxy for {access.server} cannot be used.",
+                    why="`proxy-url` or $HTTPS_PROXY must be a URL with http, https or socks5.",
+                ) from None
+        return self._pools[credentials.certificate]
+
+    def _tls(self, credentials: KubeCredentials) -> ssl.SSLContext:
+        access = self._access
+        try:
+            context = client_context(access.ca, credentials.certificate, credentials.key)
+        except (OSError, ValueError):
+            raise SpecError(
+                f"The client certificate of {access.source} cannot be used.",
+                why="The key is encrypted, or belongs to another certificate.",
+            ) from None
+        if not access.verifies:
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        return context
+
+    @contextmanager
+    def translated(self, doing: str) -> Iterator[None]:
+        try:
+            yield
+        except (httpx2.TransportError, OSError) as error:
+            raise self.unreachable(doing, cause_of(error)) from None
+
+    def unreachable(self, doing: str, cause: str) -> errors.KubeUnreachable:
+        access = self._access
+        way = f" through the proxy {urlsplit(access.proxy).hostname}" if access.proxy else ""
+        return errors.KubeUnreachable(
+            access.server,
+            f"Cannot {doing}: Kubernetes at {access.server} is unreachable from here{way}.",
+            why=cause,
+            remedy=f"Check the network, and that {access.source} is the right one.",
+        )
+
+    def refusal(self, doing: str, status: int, message: str) -> errors.KubeFailed:
+        access = self._access
+        usual = errors.KubeRejected if 400 <= status < 500 else errors.KubeUnreachable
+        what, remedy = f"Cannot {doing}.", ""
+        if status == 401:
+            what = f"Cannot {doing}: Kubernetes does not accept the login of {access.source}."
+            message = "Its token or certificate has expired, or is that of another cluster."
+            remedy = "Log in as you do for kubectl, then run this again."
+        elif status == 403:
+            what = f"Cannot {doing}: Kubernetes forbids it."
+            remedy = f"The login is that of {access.source}."
+        why = message or f"{access.server} answers with HTTP status {status}."
+        return BY_STATUS.get(status, usual)(access.server, what, why=why, remedy=remedy)
+
+
+def message_in(body: bytes) -> str:
+    try:
+        return str(json.loads(body)["message"])
+    except (ValueError, KeyError, TypeError):
+        text = body.decode(errors="replace").strip()
+        return "" if text.startswith("<") else text[:300]  # a proxy's page says nothing more
+
+
+def cause_of(error: BaseException) -> str:
+    if isinstance(error, httpx2.TimeoutException):
+        return "It did not answer in time."
+    if isinstance(error, httpx2.ProxyError):
+        return f"The proxy answers: {error}."
+    for _ in range(10):
+        if isinstance(error, ssl.SSLCertVerificationError):
+            return f"Its certificate is not trusted: {error.verify_message.rstrip('.')}."
+        if isinstance(error, ssl.SSLError) and getattr(error, "reason", None):
+            return f"The TLS handshake fails: {error.reason.lower().replace('_', ' ')}."
+        if isinstance(error, socket.gaierror):
+            return "Its name cannot be resolved."
+        if isinstance(error, OSError) and error.errno and not isinstance(error, ssl.SSLError):
+            return f"{os.strerror(error.errno)}."
+        inner = error.exceptions[0] if isinstance(error, BaseExceptionGroup) else None
+        error = inner or error.__cause__ or error.__context__ or error
+    return "The connection was closed."

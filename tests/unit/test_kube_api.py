@@ -1,0 +1,324 @@
+"""Kubeconfigs and requests, against a server on the loopback address that answers from a list."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+import select
+import socket
+import ssl
+import sys
+import threading
+from contextlib import aclosing, suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+import trustme
+import yaml
+
+from etcdpilot.etcd import dialing
+from etcdpilot.kube import errors, opening
+from etcdpilot.kube.client import KubeClient
+from etcdpilot.kube.forwarding import through_pods
+from etcdpilot.kube.interface import POD, SECRET
+from etcdpilot.kube.kubeconfig import find_access, proxy_for
+from etcdpilot.model.errors import MissingExtra, SpecError
+from tests.saved_forms import TEXTS
+
+CA = trustme.CA()
+
+
+class Answering(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def answer(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.asked.append((self.command, self.path, self.headers, body))
+        self.server.certificates.append(self.connection.getpeercert())
+        status, *documents = self.server.answers.pop(0) if self.server.answers else (200, {})
+        content = "".join(f"{json.dumps(each)}\n" for each in documents).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(content)))
+        self.send_header("Retry-After", "0")
+        self.end_headers()
+        self.wfile.write(content)
+
+    do_GET = do_POST = do_PATCH = do_DELETE = answer
+
+    def do_CONNECT(self):
+        self.server.asked.append(self.path)
+        self.send_response(200)
+        self.end_headers()
+        with socket.create_connection(self.server.target) as far, suppress(OSError):
+            other = {far: self.connection, self.connection: far}
+            while ready := select.select(list(other), [], [], 5)[0]:
+                if not (data := ready[0].recv(65536)):
+                    break
+                other[ready[0]].sendall(data)
+
+    def log_message(self, *_):
+        pass
+
+
+def serving(*names: str):
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Answering)
+    server.asked, server.answers, server.certificates = [], [], []
+    server.handle_error = lambda *_: None
+    if names:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        CA.issue_cert(*names).configure_cert(context)
+        CA.configure_trust(context)
+        context.verify_mode = ssl.CERT_OPTIONAL
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+    yield server
+    server.shutdown()
+    server.server_close()
+
+
+@pytest.fixture
+def server():
+    yield from serving("127.0.0.1", "api.invalid")
+
+
+@pytest.fixture
+def proxy():
+    yield from serving()
+
+
+def encoded(blob: trustme.Blob) -> str:
+    return base64.b64encode(blob.bytes()).decode()
+
+
+def config(port: int = 1, user: dict | None = None, **cluster) -> dict:
+    cluster = {
+        "server": f"https://127.0.0.1:{port}",
+        "certificate-authority-data": encoded(CA.cert_pem),
+        **{key.replace("_", "-"): value for key, value in cluster.items()},
+    }
+    return {
+        "current-context": "a",
+        "contexts": [{"name": "a", "context": {"cluster": "c", "user": "u", "namespace": "n"}}],
+        "clusters": [{"name": "c", "cluster": cluster}],
+        "users": [{"name": "u", "user": user or {"token": "first"}}],
+    }
+
+
+def saved(folder: Path, document: dict, name: str = "config") -> str:
+    (folder / name).parent.mkdir(exist_ok=True)
+    (folder / name).write_text(yaml.safe_dump(document))
+    return str(folder / name)
+
+
+def client(folder: Path, server, user: dict | None = None, **cluster) -> KubeClient:
+    file = saved(folder, config(server.server_port, user, **cluster))
+    return KubeClient(find_access(file, "", {}))
+
+
+def logins(server) -> list[str]:
+    return [headers["Authorization"] for _, _, headers, _ in server.asked]
+
+
+def test_the_files_of_a_list_are_merged_and_the_first_one_wins(tmp_path):
+    first = {"contexts": config()["contexts"], "clusters": config(7)["clusters"], "users": None}
+    second = config(8, {"tokenFile": "token"})
+    files = [saved(tmp_path, first), str(tmp_path / "gone"), "", saved(tmp_path, second, "b/c")]
+    access = find_access("", "", {"KUBECONFIG": ":".join(files)})
+    assert (access.server, access.context, access.namespace) == ("https://127.0.0.1:7", "a", "n")
+    assert access.token_file == tmp_path / "b" / "token"
+
+
+@pytest.mark.parametrize("form", TEXTS)
+def test_a_kubeconfig_works_however_it_was_saved(tmp_path, form):
+    clean = find_access(saved(tmp_path, config()), "", {})
+    (tmp_path / "config").write_bytes(TEXTS[form](yaml.safe_dump(config())))
+    assert find_access(str(tmp_path / "config"), "", {}) == clean
+
+
+@pytest.mark.parametrize(
+    ("document", "context", "cause"),
+    [
+        (config(), "b", "no context b .*\n.*\n    --context a"),
+        (config() | {"current-context": ""}, "", "No context is current"),
+        (config() | {"clusters": []}, "", "Its cluster `c` is not in"),
+        (config() | {"users": "u"}, "", "`users` must be a list"),
+        (config(server="https://[x"), "", "`server` must be a URL"),
+        (config(certificate_authority_data="ä"), "", "not base64"),
+        (config(user={"auth-provider": {"name": "gcp"}}), "", "gcp is not supported"),
+        (config(user={"client-certificate": "gone.crt"}), "", "gone.crt cannot be read"),
+        ({"kind": "Pod"}, "", "is not a kubeconfig"),
+    ],
+)
+def test_a_wrong_kubeconfig_is_refused_with_the_cause(tmp_path, document, context, cause):
+    with pytest.raises(SpecError, match=cause):
+        find_access(saved(tmp_path, document), context, {})
+
+
+def test_a_syntax_error_does_not_show_the_token(tmp_path):
+    (tmp_path / "config").write_text("users:\n- token: secret: x\n")
+    with pytest.raises(SpecError, match="Line 2") as raised:
+        find_access(str(tmp_path / "config"), "", {})
+    assert "secret" not in str(raised.value)
+
+
+def test_a_pod_uses_its_service_account_unless_it_has_a_kubeconfig(tmp_path):
+    (tmp_path / "token").write_text("t")
+    (tmp_path / "namespace").write_text("ours")
+    CA.cert_pem.write_to_path(tmp_path / "ca.crt")
+    environment = {"HOME": str(tmp_path), "KUBERNETES_SERVICE_HOST": "::1"}
+    access = find_access("", "", environment, tmp_path)
+    assert (access.server, access.namespace, access.inside) == ("https://[::1]:443", "ours", True)
+    with pytest.raises(SpecError, match="no kubeconfig"):
+        find_access("", "other", environment, tmp_path)
+    saved(tmp_path, config(), ".kube/config")
+    assert not find_access("", "", environment, tmp_path).inside
+
+
+@pytest.mark.parametrize(
+    ("server", "exceptions", "is_used"),
+    [
+        ("https://10.1.2.3:6443", "", True),
+        ("https://10.1.2.3:6443", "x, 10.0.0.0/8", False),
+        ("https://api.example.org:6443", ".example.org", False),
+        ("https://api.example.org:6443", "example.org:6443", False),
+        ("https://api.example.org:6443", "ample.org,example.org:1", True),
+        ("https://127.0.0.1:6443", "", False),
+    ],
+)
+def test_the_proxy_of_the_environment_is_used_as_by_kubectl(server, exceptions, is_used):
+    proxy = proxy_for(server, {"https_proxy": "proxy:3128", "NO_PROXY": exceptions})
+    assert proxy == ("http://proxy:3128" if is_used else "")
+
+
+def test_without_the_extra_the_error_says_how_to_install_it(monkeypatch):
+    monkeypatch.setattr(opening, "LIBRARIES", ("not_installed",))
+    with pytest.raises(MissingExtra, match=r"etcdpilot\[kubernetes\]"):
+        opening.open_api("never read")
+
+
+async def test_a_client_certificate_a_server_name_and_a_proxy_work_together(
+    tmp_path, server, proxy
+):
+    proxy.target = server.server_address
+    own = CA.issue_cert("admin")
+    user = {
+        "client-certificate-data": encoded(own.cert_chain_pems[0]),
+        "client-key-data": encoded(own.private_key_pem),
+    }
+    way = {"proxy_url": f"http://127.0.0.1:{proxy.server_port}", "tls_server_name": "api.invalid"}
+    document = config(user=user, server="https://other.invalid/prefix", **way)
+    api = KubeClient(find_access(saved(tmp_path, document), "", {}))
+    assert await api.get(POD, "n", "a/b") == {}
+    assert proxy.asked == ["other.invalid:443"]
+    assert server.asked[0][1] == "/prefix/api/v1/namespaces/n/pods/a%2Fb"
+    assert server.certificates[0]["subjectAltName"] == (("DNS", "admin"),)
+
+
+def plugin(program: str) -> dict:
+    version = "client.authentication.k8s.io/v1"
+    return {"exec": {"apiVersion": version, "command": sys.executable, "args": ["-c", program]}}
+
+
+async def test_an_exec_plugin_runs_once_and_again_when_its_token_is_refused(tmp_path, server):
+    program = (
+        f"import json, os; f = open({str(tmp_path / 'runs')!r}, 'a'); f.write('x')\n"
+        "kind = json.loads(os.environ['KUBERNETES_EXEC_INFO'])['kind']\n"
+        "print(json.dumps({'status': {'token': f'{kind}{f.tell()}'}}))"
+    )
+    api = client(tmp_path, server, plugin(program))
+    await asyncio.gather(api.get(POD, "n", "a"), api.get(POD, "n", "b"))
+    server.answers = [(401, {})]
+    await api.get(POD, "n", "a")
+    assert logins(server) == [*["Bearer ExecCredential1"] * 3, "Bearer ExecCredential2"]
+
+
+@pytest.mark.parametrize(
+    ("user", "cause"),
+    [
+        (plugin("raise SystemExit('your session has expired')"), "your session has expired"),
+        (plugin("print('hello')"), "not an ExecCredential"),
+        ({"exec": {"command": "./gone", "installHint": "Get it here."}}, "Get it here."),
+    ],
+)
+async def test_a_failed_exec_plugin_is_reported_in_its_own_words(tmp_path, server, user, cause):
+    with pytest.raises(errors.KubeUnauthorized, match=cause):
+        await client(tmp_path, server, user).get(POD, "n", "a")
+
+
+async def test_a_replaced_token_file_is_read_again(tmp_path, server):
+    (tmp_path / "token").write_text("old\n")
+    api = client(tmp_path, server, {"tokenFile": "token"})
+    await api.get(POD, "n", "a")
+    (tmp_path / "token").write_text("new\n")
+    server.answers = [(401, {})]
+    await api.get(POD, "n", "a")
+    assert logins(server) == ["Bearer old", "Bearer old", "Bearer new"]
+
+
+@pytest.mark.parametrize(
+    ("status", "error"),
+    [
+        (401, errors.KubeUnauthorized),
+        (403, errors.KubeForbidden),
+        (404, errors.KubeNotFound),
+        (409, errors.KubeConflict),
+        (422, errors.KubeRejected),
+        (503, errors.KubeUnreachable),
+    ],
+)
+async def test_each_refusal_names_the_verb_and_the_resource(tmp_path, server, status, error):
+    server.answers = [(429, {}), (status, {"message": "no"})]
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"namespace": "n", "name": "s"}}
+    with pytest.raises(error, match="Cannot create secrets s in the namespace n"):
+        await client(tmp_path, server).create(secret)
+    assert len(server.asked) == 2
+
+
+async def test_an_unreachable_server_is_reported_with_the_cause(tmp_path, server):
+    other = encoded(trustme.CA().cert_pem)
+    with pytest.raises(errors.KubeUnreachable, match="certificate is not trusted"):
+        await client(tmp_path, server, certificate_authority_data=other).get(POD, "n", "a")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        api = KubeClient(find_access(saved(tmp_path, config(closed.getsockname()[1])), "", {}))
+        with pytest.raises(errors.KubeUnreachable, match=r"from here\.\nConnection refused"):
+            await api.get(POD, "n", "a")
+
+
+async def test_synchronous_code_can_call_below_a_running_loop(tmp_path, server):
+    api = client(tmp_path, server)
+    server.answers = [(404, {})]
+    assert api.blocking(api.delete(SECRET, "n", "s", uid="u")) is False
+    assert json.loads(server.asked[0][3])["preconditions"] == {"uid": "u"}
+
+
+async def test_a_watch_resumes_and_misses_no_deletion_in_a_compacted_history(tmp_path, server):
+    def pod(name: str, version: str) -> dict:
+        return {"metadata": {"uid": name, "resourceVersion": version}}
+
+    server.answers = [
+        (200, {"items": [pod("a", "1")], "metadata": {"continue": "more"}}),
+        (200, {"items": [pod("b", "2")], "metadata": {"resourceVersion": "2"}}),
+        (200, {"type": "MODIFIED", "object": pod("a", "3")}),
+        (200, {"type": "ERROR", "object": {"code": 410}}),
+        (200, {"items": [pod("a", "9")], "metadata": {"resourceVersion": "9"}}),
+    ]
+    seen = []
+    async with aclosing(client(tmp_path, server).watch(POD, "n")) as changes:
+        async for change in changes:
+            seen.append(f"{change.type} {change.object['metadata']['uid']}")
+            if len(seen) == 5:
+                break
+    assert seen == ["ADDED a", "ADDED b", "MODIFIED a", "DELETED b", "MODIFIED a"]
+    assert "resourceVersion=3" in server.asked[3][1]
+
+
+async def test_a_forbidden_forward_is_not_taken_for_a_closed_port(tmp_path, server):
+    server.answers = [(403, {"message": "no"})]
+    with through_pods(client(tmp_path, server), "n"):
+        with pytest.raises(OSError, match="get pods/portforward etcd-0") as raised:
+            await dialing.connect("etcd-0.etcd.n.svc.cluster.local", 2379)
+        assert not isinstance(raised.value, ConnectionRefusedError)
+        assert dialing.DETOURS[-1].port_to("etcd-0.etcd.other.svc", 2379) is None
