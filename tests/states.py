@@ -9,6 +9,7 @@ from pathlib import Path
 
 from etcdpilot.model.errors import Busy
 from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.places import RecordPlaces
 
 
 def writing(state: StateFolder | Path, command: str = "apply") -> LockedState:
@@ -21,6 +22,7 @@ class RecordsInMemory:
 
     def __init__(self, contents: Mapping[str, bytes] | None = None) -> None:
         self.contents = dict(contents or {})
+        self.places = RecordPlaces(Path())
         self.is_locked = False
         self.writes_left: int | None = None
 
@@ -40,6 +42,9 @@ class RecordsInMemory:
             yield
         finally:
             self.is_locked = False
+
+    def holder(self) -> None:
+        return None
 
     def write(self, name: str, content: bytes | None) -> None:
         assert self.is_locked, name

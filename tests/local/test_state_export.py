@@ -84,7 +84,7 @@ def test_an_import_writes_nothing_but_a_state(name: str) -> None:
 
 
 def test_an_empty_state_directory_cannot_be_exported(tmp_path: Path) -> None:
-    with pytest.raises(SpecError, match="does not contain the state"):
+    with pytest.raises(SpecError, match="There is no state of a cluster"):
         export_state(writing(tmp_path), "p")
 
 

@@ -26,6 +26,7 @@ from etcdpilot.planning.commands.open_operations import (
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.paused import note_resumed, paused_programs
+from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import IDENTITY, RESTORE, Identity
 from etcdpilot.state.restores import begun, last_restore, note_restore
 from etcdpilot.state.rotation import ended_rotation, note_rotation
@@ -36,7 +37,7 @@ from tests.states import RecordsInMemory
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 # What commit e9ccf877 has left when it was interrupted.
 LEFT = {path.name: path.read_bytes() for path in Path(__file__).parent.glob("stored/unfinished/*")}
-BEGUN = RESTORE.value_of(LEFT["restore.json"], Path())
+BEGUN = RESTORE.value_of(LEFT["restore.json"], RecordPlaces(Path()))
 OPERATIONS = (
     OpenOperation(OperationKind.FIRST_START, ("apply",)),
     OpenOperation(OperationKind.REPLACEMENT, ("member", "replace", "a")),

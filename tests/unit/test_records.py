@@ -21,6 +21,7 @@ from etcdpilot.state.export import exported_records, files_of, import_state, pay
 from etcdpilot.state.journal import Journal, entries
 from etcdpilot.state.lock import locked
 from etcdpilot.state.paused import note_paused, paused_programs
+from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, IDENTITY, SCHEDULES, Identity
 from etcdpilot.state.schedules import note_members
 from etcdpilot.state.users import password_of, provide_password
@@ -56,7 +57,7 @@ def contained(before: object, after: object) -> bool:
 @pytest.mark.parametrize("path", RELEASED, ids=lambda path: "/".join(path.parts[-4:]))
 def test_a_record_of_an_earlier_release_is_written_again_with_the_same_content(path: Path):
     record = DECLARED[path.name]
-    written = record.content_of(record.value_of(path.read_bytes(), path.parent))
+    written = record.content_of(record.value_of(path.read_bytes(), RecordPlaces(path.parent)))
     assert written is not None
     assert contained(json.loads(path.read_bytes()), json.loads(written))
 

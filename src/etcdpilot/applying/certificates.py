@@ -129,7 +129,8 @@ def load(name: str, state: StateFolder) -> Authority:
     except SpecError as error:
         if passphrase is not None:
             raise
-        raise damaged(state.root / state.signing_place(name).key.name, error.what) from error
+        where = state.places.of(state.signing_place(name).key.name)
+        raise damaged(where, error.what) from error
 
 
 def materialise(step: WriteFiles, context: StepContext) -> dict[str, list[FileToWrite]]:

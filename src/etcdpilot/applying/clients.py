@@ -165,7 +165,7 @@ def signer(wanted: ClusterSpec, state: StateFolder):  # type: ignore[no-untyped-
     except KeyError:
         raise SpecError(
             f"No certificate authority of {wanted.name} was found.",
-            why=f"Its key is not in {state.root}.",
+            why=f"Its key is not in {state.places.whole}.",
             remedy="Create the cluster first ("
             + Command("apply")
             + "), or pass its state directory with --state DIR.",

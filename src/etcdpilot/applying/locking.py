@@ -36,7 +36,9 @@ from etcdpilot.hosts.lock import STALE_SECONDS, HostLock
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, HostFailed, LockLost, NotInCharge, Refused
 from etcdpilot.model.state.locks import (
+    LOOK_FIRST,
     QUESTION,
+    STOPPED,
     Free,
     HeldBy,
     Holder,
@@ -56,10 +58,6 @@ FRESH_SECONDS = 15.0
 ANSWER_SECONDS = (
     15.0  # a busy host; what is left until the lock is stale is more than etcd needs for a request
 )
-STOPPED = (
-    "This command has lost its lock on the cluster and has stopped. Nothing was changed after that."
-)
-LOOK_FIRST = Remedy("To see what is left to do:", Command("plan"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.releases.etcdctl import environment_for, find_etcdctl
-from etcdpilot.workflows.client_settings import find_certificate, root_password_file, with_login
+from etcdpilot.workflows.client_settings import find_certificate, showing_root_password, with_login
 from etcdpilot.workflows.etcdctl import access, reached_through_ssh
 from etcdpilot.workflows.selected import SelectedCluster
 
@@ -67,8 +67,8 @@ def env(call: Invocation, consumer: str | None, kubernetes: str | None) -> None:
             )  # this etcdctl has only one API and warns about the variable
         else:
             click.echo(f"export {name}={shlex.quote(value)}")
-    if path := root_password_file(chosen):
-        click.echo(f'export ETCDCTL_USER={ROOT} ETCDCTL_PASSWORD="$(cat {shlex.quote(str(path))})"')
+    if showing := showing_root_password(chosen):
+        click.echo(f'export ETCDCTL_USER={ROOT} ETCDCTL_PASSWORD="$({showing.line()})"')
     tool = find_etcdctl_or_none(chosen)
     if tool is not None and shutil.which("etcdctl") is None:
         click.echo(f'export PATH="$PATH":{shlex.quote(str(Path(tool).parent))}')

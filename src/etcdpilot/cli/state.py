@@ -63,7 +63,7 @@ def import_(call: Invocation, source: str) -> None:
         click.echo(f"The earlier files are in {before}.", err=True)
     say(
         Remedy(
-            f"{chosen.state} holds the state of {chosen.wanted.name} now. To see it:",
+            f"The state of {chosen.wanted.name} is in {chosen.places.whole} now. To see it:",
             Command("status"),
         )
     )
@@ -109,6 +109,10 @@ def take_over(call: Invocation, url: str | None, key: str | None) -> None:
     chosen = where.chosen
     secret = partial(recovery_secret, key=key, passphrase=passphrase)
     name = asyncio.run(workflow.take_over(chosen.wanted, chosen.state, where.store, secret))
+    if chosen.places.is_shared:
+        told = f"The state from {clean(name)} is in {chosen.places.whole} now. To see it:"
+        say(Remedy(told, Command("status")))
+        return
     click.echo(f"This machine manages {chosen.wanted.name} now, with the state from {clean(name)}.")
     asyncio.run(workflow.claim_hosts(chosen.wanted, chosen.state, where.store, name))
     say(

@@ -40,7 +40,7 @@ def change_cluster(
         if outcome.edited:
             click.echo(f"  {chosen.file} was updated")
         if outcome.first.start.quorum.voters == 0:
-            say(plans.built_text(outcome.wanted, chosen.state))
+            say(plans.built_text(outcome.wanted, chosen.places.whole))
         elif not outcome.wanted.consumers and outcome.first.new_client_urls:
             say(plans.CLIENTS_NEED_URLS)
 

@@ -213,7 +213,7 @@ def first_commands(wanted: ClusterSpec) -> str:
     )
 
 
-def built_text(wanted: ClusterSpec, state: Path) -> str:
+def built_text(wanted: ClusterSpec, state: Path | str) -> str:
     """The text after the first apply: what to type next, and what to copy to a safe place."""
     lines = [first_commands(wanted)]
     if wanted.issues_certificates:

@@ -32,6 +32,7 @@ from etcdpilot.state.records import (
     ISSUED,
     LAST_RUNS,
     NEW_OPERATOR,
+    OPERATOR,
     OPERATOR_CERTIFICATE,
     PASSWORDS,
     SCHEDULES,
@@ -139,7 +140,8 @@ def with_facts(state: StateFolder, name: str, place: PairRecords | None) -> Auth
         try:
             _FACTS[own] = AuthorityKept(name, own, read_certificate(own.encode()))
         except SpecError as error:
-            raise damaged(state.root / place.certificate.name, error.why or error.what) from None
+            where = state.places.of(place.certificate.name)
+            raise damaged(where, error.why or error.what) from None
     return replace(_FACTS[own], sealed=is_sealed(pair.key))
 
 
@@ -187,7 +189,7 @@ def open_connection(
         if passwords_of(state, user):
             connection.log_in_as(user, partial(passwords_of, state, user))
     elif plain_before or not wanted.encrypted:  # a certificate says who we are only with TLS
-        connection.if_refused = password_remedy(state.root / PASSWORDS[ROOT].name)
+        connection.if_refused = password_remedy(state.places.of(PASSWORDS[ROOT].name))
         if root_passwords(state):
             connection.log_in_as(ROOT, partial(root_passwords, state))
         else:
@@ -195,7 +197,7 @@ def open_connection(
     return connection
 
 
-def password_remedy(file: Path) -> Remedy:
+def password_remedy(file: str) -> Remedy:
     return Remedy(
         f"Write the password that root has in the cluster into {file}, with mode 0600. After a restore, that is "
         "the one from the time of the backup. Then let etcdpilot keep a copy of it:",
@@ -244,19 +246,19 @@ def credentials(state: StateFolder) -> TlsCredentials | None:
                 ),
             )
         if not can_be_used(authorities, pair):
-            require_certificates(state.client_ca, authorities)
+            require_certificates(state.places.of(CLIENT_CA.name), authorities)
             if not (is_sealed(pair.key) or state.read(NEW_OPERATOR) or belong_together(state)):
                 return None
     except SpecError as error:
         if not state.authorities():  # etcdpilot cannot issue new ones
             raise
-        own = (state.client_ca, state.operator_certificate, state.operator_key)
+        own = (CLIENT_CA.name, *(each.name for each in OPERATOR))
         raise SpecError(
             error.what,
             why=error.why,
             remedy=Remedy(
                 "Delete these files, and let etcdpilot issue new ones:",
-                Command.shell("rm {}", own),
+                state.places.removal(*own),
                 Command("apply"),
             ),
         ) from None
@@ -274,7 +276,7 @@ def can_be_used(authorities: str, pair: KeptPair) -> bool:
     return True
 
 
-def require_certificates(path: Path, text: str) -> None:
+def require_certificates(path: Path | str, text: str) -> None:
     """SpecError unless OpenSSL can read them. Importing cryptography takes longer than `status`."""
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)

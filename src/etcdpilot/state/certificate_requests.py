@@ -34,7 +34,7 @@ class RequestFolder:
         return self._names(IMPORTED, ".key")
 
     def path(self, name: str) -> Path:
-        return self.state.root / REQUESTS[f"{name}.csr"].name
+        return self.state.places.file(REQUESTS[f"{name}.csr"].name)
 
     def authority(self, role: str) -> bytes | None:
         """The authority for a role, `client-ca` or `peer-ca`, as PEM."""

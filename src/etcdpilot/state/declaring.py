@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any, Generic, NamedTuple, TypeVar, cast
 
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import SpecError
+from etcdpilot.state.places import RecordPlaces
 
 Value = TypeVar("Value")
 Value_co = TypeVar("Value_co", covariant=True)
-# Makes the error for a damaged record, from its path and the cause. None: it counts as missing.
-IfDamaged = Callable[[Path, str], SpecError] | None
+# Makes the error for a damaged record, from its name and the cause. None: it counts as missing.
+IfDamaged = Callable[[RecordPlaces, str, str], SpecError] | None
 
 
 class Stored(Generic[Value_co]):
@@ -33,19 +33,19 @@ class Stored(Generic[Value_co]):
         self.name, self.kind, self.missing = name, kind, missing
         self.if_damaged, self.tagged = if_damaged, tagged
 
-    def value_of(self, content: bytes | None, root: Path) -> Value_co:
+    def value_of(self, content: bytes | None, places: RecordPlaces) -> Value_co:
         if content is None:
             return self.missing
         try:
             value = content if self.kind is bytes else decode(self.kind, json.loads(content))
         except ValueError as error:
-            return self.instead(root, f"It is not a valid record: {error}.")
+            return self.instead(places, f"It is not a valid record: {error}.")
         return cast("Value_co", value)
 
-    def instead(self, root: Path, why: str) -> Value_co:
+    def instead(self, places: RecordPlaces, why: str) -> Value_co:
         """The value of a record that cannot be read. SpecError if nothing may replace it."""
         if self.if_damaged is not None:
-            raise self.if_damaged(root / self.name, why) from None
+            raise self.if_damaged(places, self.name, why) from None
         return self.missing
 
     def content_of(self, value: object) -> bytes | None:

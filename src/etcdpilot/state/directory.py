@@ -31,7 +31,7 @@ from etcdpilot.state.records import (
     damaged,
 )
 from etcdpilot.state.released_operations import released_operations
-from etcdpilot.state.store import RecordDirectory, RecordStore
+from etcdpilot.state.store import RecordStore, store_at
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,12 +51,13 @@ class AssumedContent:
 
 
 class StateFolder:
-    """`root` has the records, unless another `store` is given. It also has the files that only this
-    machine needs: backups, runs, and copies of snapshots."""
+    """`root` has the records, unless they are kept in another `store`. It also has the files that
+    only this machine needs: backups, runs, and copies of snapshots."""
 
     def __init__(self, root: Path, store: RecordStore | None = None) -> None:
         self.root = root
-        self.store = RecordDirectory(root) if store is None else store
+        self.store = store_at(root) if store is None else store
+        self.places = self.store.places
         self._assumed: dict[str, AssumedContent] = {}
 
     def __repr__(self) -> str:
@@ -69,12 +70,12 @@ class StateFolder:
         except OSError as error:
             if not isinstance(record, Note):
                 raise
-            instead: Value = record.instead(self.root, f"{error.strerror}.")
+            instead: Value = record.instead(self.places, f"{error.strerror}.")
             return instead
         assumed = self._assumed.get(record.name)
         if assumed is not None and assumed.before == content:
             content = assumed.content
-        return record.value_of(content, self.root)
+        return record.value_of(content, self.places)
 
     def names(self, family: Family) -> list[str]:
         assumed = (name.rpartition("/") for name in self._assumed)
@@ -98,7 +99,7 @@ class StateFolder:
     def amend(self, note: Note[Value], change: Callable[[Value], Value]) -> None:
         """Change a note in one step, because others may change it at the same time."""
         self.store.update(
-            note.name, lambda before: note.content_of(change(note.value_of(before, self.root)))
+            note.name, lambda before: note.content_of(change(note.value_of(before, self.places)))
         )
 
     def identity(self) -> Identity | None:
@@ -178,7 +179,7 @@ class StateFolder:
 
     def pem(self, record: Record[bytes | None]) -> str:
         """The text of a certificate or a key. Raises SpecError if it is damaged."""
-        path = self.root / record.name
+        path = self.places.of(record.name)
         try:
             text = (self.read(record) or b"").decode().replace("\r\n", "\n")
         except UnicodeDecodeError as error:
@@ -193,7 +194,7 @@ class StateFolder:
 
     @property
     def journal(self) -> Path:
-        return self.root / JOURNAL.name
+        return self.places.file(JOURNAL.name)
 
     @property
     def backups(self) -> Path:
@@ -202,15 +203,15 @@ class StateFolder:
 
     @property
     def operator_certificate(self) -> Path:
-        return self.root / OPERATOR_CERTIFICATE.name
+        return self.places.file(OPERATOR_CERTIFICATE.name)
 
     @property
     def operator_key(self) -> Path:
-        return self.root / OPERATOR_KEY.name
+        return self.places.file(OPERATOR_KEY.name)
 
     @property
     def client_ca(self) -> Path:
-        return self.root / CLIENT_CA.name
+        return self.places.file(CLIENT_CA.name)
 
 
 class LockedState(StateFolder):
@@ -273,7 +274,7 @@ class LockedState(StateFolder):
 
     def finish_operator(self) -> None:
         """Write both files of a new pair. Completes the change if an earlier run was killed."""
-        if new := NEW_OPERATOR.value_of(self.store.read(NEW_OPERATOR.name), self.root):
+        if new := NEW_OPERATOR.value_of(self.store.read(NEW_OPERATOR.name), self.places):
             self.write_pair(OPERATOR, KeptPair(*new))
             self.write(NEW_OPERATOR, None)
 

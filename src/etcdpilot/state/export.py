@@ -22,6 +22,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.state.declaring import Family, file_record
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.paused import note_paused, paused_programs
+from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import (
     CONTROLLER,
     EXPORTED,
@@ -51,7 +52,7 @@ def payload_of(state: StateFolder) -> bytes:
     found = exported_records(state)
     if IDENTITY.name not in found:
         raise SpecError(
-            f"{state.root} does not contain the state of a cluster.",
+            f"There is no state of a cluster in {state.places.whole}.",
             why="No cluster was created from here yet, or its state is in another directory.",
             remedy="Pass the right directory with --state DIR.",
         )
@@ -129,7 +130,7 @@ def import_state(
     Earlier files that differ, or that the copy does not have, are moved to another folder: they may
     be the only copy of a newer key. Returns this folder, or None.
     """
-    theirs = IDENTITY.value_of(found.get(IDENTITY.name, b""), Path(where))
+    theirs = IDENTITY.value_of(found.get(IDENTITY.name, b""), RecordPlaces(Path(where)))
     assert theirs is not None
     if theirs.cluster != cluster:
         raise SpecError(
@@ -142,12 +143,17 @@ def import_state(
         own = None
     if own is not None and own.token != theirs.token:
         # A restore gives a cluster a new token.
-        before = {each.token_hash for each in FORMER.value_of(found.get(FORMER.name), Path(where))}
+        before = {
+            each.token_hash
+            for each in FORMER.value_of(found.get(FORMER.name), RecordPlaces(Path(where)))
+        }
         if token_hash(own.token) not in before and (own.formed or state.authorities()):
             raise Refused(
-                f"{state.root} contains the state of another cluster named {cluster}.",
+                f"The state of another cluster named {cluster} is in {state.places.whole}.",
                 why="Its keys would be lost.",
-                remedy="Rename that directory, then run the same command again.",
+                remedy="Destroy that cluster, or choose another namespace."
+                if state.places.is_shared
+                else "Rename that directory, then run the same command again.",
             )
     paused: tuple[str, ...] = ()
     with suppress(SpecError):

@@ -20,7 +20,7 @@ def locked(state: StateFolder, doing: str, now: datetime) -> Iterator[LockedStat
         "pid": os.getpid(),
         "user": user(),
         "host": socket.gethostname(),
-        "since": now.isoformat(),
+        "since": now.isoformat(timespec="seconds"),
         "doing": doing,
     }
     with state.store.locked(holder, now):

@@ -24,6 +24,7 @@ from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.restoring import Former, Restore
 from etcdpilot.model.state.rotation import Rotation
 from etcdpilot.state.declaring import Family, Note, PairRecords, Record, file_record
+from etcdpilot.state.places import RecordPlaces
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,11 +92,15 @@ def damaged(path: Path | str, why: str) -> SpecError:
     )
 
 
-def damaged_operation(path: Path, why: str) -> SpecError:
-    error = damaged(path, why)
+def damaged_record(places: RecordPlaces, name: str, why: str) -> SpecError:
+    return damaged(places.of(name), why)
+
+
+def damaged_operation(places: RecordPlaces, name: str, why: str) -> SpecError:
+    error = damaged_record(places, name, why)
     without = Remedy(
         "Without such a file, delete it. If the journal shows an interrupted command, run that again:",
-        Command.shell("rm {}", path),
+        places.removal(name),
         Command("journal"),
     )
     return SpecError(error.what, why=why, remedy=Remedy(error.advice, without))
@@ -105,7 +110,7 @@ MachineDocuments = tuple[dict[str, Any], ...]  # members of a cluster file
 
 # ---- the cluster ----
 
-IDENTITY = Record[Identity | None]("identity.json", Identity, None, if_damaged=damaged)
+IDENTITY = Record[Identity | None]("identity.json", Identity, None, if_damaged=damaged_record)
 # Its identities before restores, the oldest first.
 FORMER = Record[tuple[Former, ...]](
     "former.json", tuple[Former, ...], (), if_damaged=None, tagged=True

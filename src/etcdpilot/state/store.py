@@ -1,4 +1,7 @@
-"""Where the records of a cluster are kept: the interface, and a directory that implements it."""
+"""Where the records of a cluster are kept: the interface, and a directory that implements it.
+
+Commands know a cluster by its local folder. `keep_elsewhere` gives such a folder another store.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +23,7 @@ from etcdpilot.files.permissions import (
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.errors import Busy, SpecError
 from etcdpilot.model.state.locks import QUESTION, Holder
+from etcdpilot.state.places import RecordPlaces
 
 LOCK, IGNORE = "lock", ".gitignore"
 WHAT = "The state directory"
@@ -32,6 +36,8 @@ class RecordStore(Protocol):
     rely on this order to survive a crash.
     """
 
+    places: RecordPlaces
+
     def read(self, name: str) -> bytes | None:
         """None if there is no such record."""
 
@@ -40,6 +46,9 @@ class RecordStore(Protocol):
 
     def locked(self, holder: Mapping[str, object], now: datetime) -> AbstractContextManager[None]:
         """Hold the lock, or raise Busy at once. `holder` describes this process to others."""
+
+    def holder(self) -> Holder | None:
+        """Who seems to hold the lock, if that can be another machine. Only for reports."""
 
     def write(self, name: str, content: bytes | None) -> None:
         """Only called with the lock. None deletes the record. A store whose lock can expire must
@@ -52,6 +61,18 @@ class RecordStore(Protocol):
         """Read, change and write in one step, without the lock. `change` may be called again."""
 
 
+ELSEWHERE: dict[Path, RecordStore] = {}
+
+
+def keep_elsewhere(root: Path, store: RecordStore) -> None:
+    """For the rest of this process, the records that belong to `root` are in `store`."""
+    ELSEWHERE[root.resolve()] = store
+
+
+def store_at(root: Path) -> RecordStore:
+    return (ELSEWHERE.get(root.resolve()) if ELSEWHERE else None) or RecordDirectory(root)
+
+
 class RecordDirectory:
     """One file for each record, which only its owner can read. Created with the first write.
     Refused if other users could change it, because its certificates decide who is trusted."""
@@ -61,7 +82,7 @@ class RecordDirectory:
         if others_can_make(root):
             # Create it now. Otherwise, another user could, and we would trust the files in it.
             make_private_directory(root, WHAT)
-        self.root = root
+        self.root, self.places = root, RecordPlaces(root)
 
     def read(self, name: str) -> bytes | None:
         try:
@@ -71,6 +92,9 @@ class RecordDirectory:
 
     def names(self, folder: str) -> list[str]:
         return sorted(path.name for path in (self.root / folder).glob("*") if path.is_file())
+
+    def holder(self) -> None:
+        """The records of runs tell what happens on this machine."""
 
     def write(self, name: str, content: bytes | None) -> None:
         path = self.root / name
@@ -180,7 +204,10 @@ def alone_in(folder: Path) -> Iterator[None]:
 def holder_of(handle: int) -> str:
     """A description of the process that holds the lock."""
     try:
-        owner = json.loads(os.pread(handle, 4096, 0))
-        return f"{owner['doing']}, process {owner['pid']} of {owner['user']} on {owner['host']}, since {owner['since']}"
+        return owner_of(json.loads(os.pread(handle, 4096, 0)))
     except (ValueError, KeyError):
         return "it has just started"
+
+
+def owner_of(holder: Mapping[str, object]) -> str:
+    return f"{holder['doing']}, process {holder['pid']} of {holder['user']} on {holder['host']}, since {holder['since']}"

@@ -6,7 +6,6 @@ import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 from typing import Any
 
 from etcdpilot.model.advice import Command, Remedy
@@ -18,18 +17,19 @@ from etcdpilot.model.spec.notices import SentNotices
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange, ChangeHistory, Proposal
 from etcdpilot.state.declaring import Note
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.store import RecordDirectory
 
 
-def damaged_history(path: Path, why: str) -> SpecError:
+def damaged_history(places: RecordPlaces, name: str, why: str) -> SpecError:
     return SpecError(
-        f"{path} cannot be read, so nothing is changed automatically.",
+        f"{places.of(name)} cannot be read, so nothing is changed automatically.",
         why=why,
         remedy=Remedy(
             "This file lists the changes that etcdpilot has made by itself, so that it makes none of them twice. "
             "Look in the journal whether the last one was completed, then delete the file:",
             Command("journal"),
-            Command.shell("rm {}", path),
+            places.removal(name),
         ),
     )
 
@@ -72,7 +72,7 @@ def read_proposals(state: StateFolder) -> tuple[Proposal, ...]:
             change, plan = change_in(document), plan_from_document(document)
             if change is not None:
                 steps = tuple(str(each.step) for each in plan.steps)
-                found.append(Proposal(change, steps, str(state.root / note.name)))
+                found.append(Proposal(change, steps, str(state.places.file(note.name))))
     return tuple(found)
 
 

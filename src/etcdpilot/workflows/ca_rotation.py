@@ -43,7 +43,7 @@ class RotationProgress:
 
     phase: RotationPhase | None  # None: no rotation is under way
     ca_file: Path
-    retired: Path  # the directory with the keys of old CAs
+    retired: str  # where the keys of old CAs are
     trust: tuple[ClientTrust, ...]
     behind: tuple[IssuedClient, ...]  # they need new certificates before the last phase
 
@@ -128,7 +128,7 @@ def progress_of(wanted: ClusterSpec, state: StateFolder, now: datetime) -> Rotat
     if identity is not None and phase is RotationPhase.ISSUING:
         recorded = remember(state, identity)
         behind = clients_of_old_authority(wanted, recorded, recorded.clients, now)
-    retired = state.root / RETIRED_AUTHORITIES.folder
+    retired = state.places.of(RETIRED_AUTHORITIES.folder)
     return RotationProgress(phase, state.client_ca, retired, trust_of_clients(state), behind)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -56,7 +55,8 @@ def find_certificate(
     return (f"{directory}/ca.crt", f"{directory}/{name}.crt", f"{directory}/{name}.key"), needed
 
 
-def root_password_file(chosen: SelectedCluster) -> Path | None:
-    """Without TLS, clients log in with this password if the cluster has users."""
-    file = chosen.state.absolute() / PASSWORDS[ROOT].name
-    return file if not chosen.wanted.encrypted and file.exists() else None
+def showing_root_password(chosen: SelectedCluster) -> Command | None:
+    """Without TLS, clients log in with the password that this prints, if the cluster has users."""
+    state, record = StateFolder(chosen.state), PASSWORDS[ROOT]
+    is_needed = not chosen.wanted.encrypted and state.read(record) is not None
+    return state.places.showing(record.name) if is_needed else None

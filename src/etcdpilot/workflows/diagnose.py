@@ -337,7 +337,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
 
     unfinished = unfinished_step(context.state)
     run = next(runs(context.state.root, 1), None)
-    is_changing = run is not None and run.running
+    is_changing = (run is not None and run.running) or context.state.store.holder() is not None
     restore = begun(context.state)
     binding = binding_operations(context.state, inputs.observed.membership)
     destroying = [each for each in binding if each.kind is OperationKind.DESTROY]

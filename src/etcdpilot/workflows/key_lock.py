@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 
-from etcdpilot.applying.locking import LOOK_FIRST, STOPPED, HeldLock, held_by_another
+from etcdpilot.applying.locking import HeldLock, held_by_another
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Denied, OutOfSpace, Rejected, Unavailable, UnknownOutcome
@@ -30,7 +30,7 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed, LockLost
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Refusal
-from etcdpilot.model.state.locks import Holder, Progress
+from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder, Progress
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members import ask

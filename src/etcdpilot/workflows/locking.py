@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from dataclasses import replace
 
 from etcdpilot.applying.locking import DESTROY, RECOVER, HeldLock, interrupted, locked_hosts
@@ -85,6 +85,13 @@ def lock_of(
 
             file = state_home() / "locks" / context.identity.cluster_id
             return locked_cluster(context.connection, owner, context.clock, file, tell_on_stderr)
+        case LockPlace.LEASE:
+            from etcdpilot.applying.lease_lock import LeaseLock
+            from etcdpilot.state.secret_store import RecordSecret
+
+            store = context.state.store
+            assert isinstance(store, RecordSecret), "the folder was opened without `state_of`"
+            return nullcontext(LeaseLock(store.lease))
 
 
 def lock_on_hosts(

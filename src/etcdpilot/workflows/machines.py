@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
@@ -26,13 +26,12 @@ def machines_in(record: Record[MachineDocuments], state: StateFolder) -> Machine
     try:
         return tuple(decode(MemberSpec, document) for document in state.read(record))
     except ValueError as error:
-        path = state.root / record.name
         raise SpecError(
-            f"{path} is damaged.",
+            f"{state.places.of(record.name)} is damaged.",
             why=f"It is not a valid record: {error}.",
             remedy=Remedy(
                 "Delete it. Hosts that the cluster file no longer names are forgotten then:",
-                Command.shell("rm {}", path),
+                state.places.removal(record.name),
             ),
         ) from None
 

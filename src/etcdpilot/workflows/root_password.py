@@ -12,6 +12,7 @@ from etcdpilot.model.steps.user_steps import SetRootPassword
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.observing.users import ask_whether_enabled, is_refused_as_root
 from etcdpilot.planning.commands.root_password import ANYWAY, root_password_plan
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import password_record
 from etcdpilot.workflows.execute import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.looking import look
@@ -57,7 +58,7 @@ async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
     )
 
 
-def file_of_new_password(outcome: ChangeOutcome, state: Path) -> Path | None:
+def place_of_new_password(outcome: ChangeOutcome, state: Path) -> str | None:
     """None if no password was set."""
     is_set = any(isinstance(each.step, SetRootPassword) for each in outcome.last.steps)
-    return state / password_record(ROOT).name if is_set else None
+    return StateFolder(state).places.of(password_record(ROOT).name) if is_set else None

@@ -9,6 +9,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.places import RecordPlaces
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +21,10 @@ class SelectedCluster:
     state: Path
     warnings: tuple[Problem, ...]
 
+    @property
+    def places(self) -> RecordPlaces:
+        return StateFolder(self.state).places
+
 
 def require_records(chosen: SelectedCluster, impossible: str) -> None:
     """Raise SpecError if this machine has not built the cluster. `impossible` says what cannot be
@@ -28,7 +33,7 @@ def require_records(chosen: SelectedCluster, impossible: str) -> None:
     if built_here and StateFolder(chosen.state).identity() is None:
         raise SpecError(
             impossible,
-            why=f"{chosen.state} has no records of {chosen.wanted.name}.",
+            why=f"There are no records of {chosen.wanted.name} in {chosen.places.whole}.",
             remedy=Remedy(
                 "To build the cluster:",
                 Command("apply"),

@@ -8,14 +8,15 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy, mention
-from etcdpilot.model.errors import Busy, HostFailed, SpecError
+from etcdpilot.model.errors import Busy, HostFailed, Refused, SpecError
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.controller import begin_generation
+from etcdpilot.state.declaring import file_record
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import import_state
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import CONTROLLER
+from etcdpilot.state.records import CONTROLLER, IDENTITY
 from etcdpilot.state.sealed_copy import generation_of, open_copy, private_key_for, seal_state
 
 if TYPE_CHECKING:
@@ -57,6 +58,13 @@ async def take_over(
     `secret` returns the key or the passphrase for a public key.
     """
     public = wanted.backup.recovery_key if wanted.backup else ""
+    present = StateFolder(root)
+    if present.places.is_shared and present.read(file_record(IDENTITY.name)):
+        raise Refused(
+            f"There is nothing to take over: the state is in {present.places.whole}.",
+            why="Every machine with access to it manages the cluster. A copy may be older.",
+            remedy=Remedy("To see the cluster:", Command("status")),
+        )
     if not public:
         raise SpecError(
             "The cluster file has no recovery key, so the backups contain no copy of the state directory.",

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -92,7 +91,7 @@ def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> Advice:
     if new_ca and chosen.wanted.issues_certificates:
         who = "Every other client" if chosen.wanted.consumers else "Every client"
         lines += [
-            f"{who} must trust the new authority ({Path(chosen.state) / 'ca.crt'}) and needs a new certificate:",
+            f"{who} must trust the new authority ({chosen.places.file('ca.crt')}) and needs a new certificate:",
             Command("pki client NAME --out DIR"),
             "Keep a copy of the new CA keys elsewhere:    " + Command("state export FILE"),
         ]

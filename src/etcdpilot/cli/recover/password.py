@@ -37,7 +37,7 @@ def password(call: Invocation, allow_interruption: bool) -> None:
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
     change = root_password.password_recovery(may_interrupt=allow_interruption)
     outcome = asyncio.run(execute_on(chosen, change, terminal))
-    file = root_password.file_of_new_password(outcome, chosen.state)
+    file = root_password.place_of_new_password(outcome, chosen.state)
     if call.prints_text and outcome.status is not None and file is not None:
         click.echo(status.summary(outcome.status))
         click.echo(f"The password of root is now the one in {file}")

@@ -13,6 +13,8 @@ from etcdpilot.state.runs import runs
 def activity(state: StateFolder, now: datetime) -> str:
     """Empty if it has never changed the cluster from here."""
     run = next(runs(state.root, 1), None)
+    if not (run and run.running) and (holder := state.store.holder()):
+        return holder.owner + (f", at {holder.progress}" if holder.progress else "")
     if run is None:
         return ""
     if run.running:

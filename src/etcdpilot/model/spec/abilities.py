@@ -17,6 +17,7 @@ class LockPlace(Enum):
     KERNEL = "kernel"  # files of this machine; the lock ends with the process that holds it
     HOSTS = "hosts"  # a majority of the hosts; it expires unless it is renewed
     ETCD = "etcd"  # a key in the cluster itself
+    LEASE = "lease"  # a Lease of Kubernetes, which is also the lock of the records
 
 
 @dataclass(frozen=True, slots=True)

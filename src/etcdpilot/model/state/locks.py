@@ -6,6 +6,7 @@ import re
 from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 
 PROGRESS = re.compile(r"(\d+)/(\d+) (.+)")
 SINCE = re.compile(r", since (\S+)$")
@@ -36,6 +37,10 @@ class Progress:
 
 # The command that holds the lock may wait for an answer in another terminal.
 QUESTION = "If it waits for an answer, answer it there, or press Ctrl-C there."
+STOPPED = (
+    "This command has lost its lock on the cluster and has stopped. Nothing was changed after that."
+)
+LOOK_FIRST = Remedy("To see what is left to do:", Command("plan"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,243 @@
+"""A Lease of Kubernetes as the lock on a cluster, shared by all command lines and the operator.
+
+Why no two holders exist at the same time:
+
+- Each holder has a new identity, and each write names the version that it has read. So a renewal
+  succeeds only if nobody has taken the Lease in between, however long the holder was suspended.
+- Another command takes it only after it has seen the same version for `LIFE_SECONDS`, by its own
+  clock. The times in the Lease come from other clocks, and are only shown to people.
+- So after a renewal was sent, nobody takes over for `LIFE_SECONDS`. A change may begin in the first
+  half of that time.
+
+There is one shortcut. The holder also holds a lock of the kernel in its local folder, and notes its
+identity there. Whoever gets that lock, and finds this identity in the Lease, knows that it is dead.
+"""
+
+from __future__ import annotations
+
+import secrets
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
+from pathlib import Path
+
+from etcdpilot.files.writing import write_private
+from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeNotFound, KubeUnreachable
+from etcdpilot.kube.interface import LEASE, KubeObject
+from etcdpilot.model.errors import Busy, LockLost
+from etcdpilot.model.state.locks import LOOK_FIRST, QUESTION, STOPPED, Holder, Progress, printable
+from etcdpilot.state.named_object import NamedObject, annotation
+
+LIFE_SECONDS = 30
+FRESH_SECONDS = LIFE_SECONDS / 2
+RENEW_SECONDS = 2.0  # also how long another command needs to see that the holder is alive
+LOOK_SECONDS = 0.25
+ATTEMPTS = 5
+OWNER, STEP = annotation("owner"), annotation("step")
+NOTED = "lease"  # in the local folder
+
+
+class LeaseClock:
+    """It also runs while the machine sleeps."""
+
+    def seconds(self) -> float:
+        return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+
+CLOCK = LeaseClock()
+
+
+class ClusterLease:
+    """`tell` gets a line for the user if taking the Lease takes long."""
+
+    def __init__(self, place: NamedObject, tell: Callable[[str], None]) -> None:
+        assert place.kind == LEASE
+        self.place, self._tell = place, tell
+        self.identity = ""  # while it is held
+        self.before: Holder | None = None  # who held it and had stopped
+        self.progress: Progress | None = None
+        self._owner = ""
+        self._ours: KubeObject = {}
+        self._renewed = (0.0, 0.0)  # by CLOCK, and by the wall's
+        self._lost: LockLost | None = None
+        self._writing = threading.Lock()
+
+    @contextmanager
+    def held(self, owner: str, folder: Path) -> Iterator[None]:
+        """Raises Busy if its holder is alive. The caller has locked `folder`.
+
+        A thread renews it, because the command may wait for an answer, or compute for long.
+        """
+        noted, here = folder / NOTED, local_name(folder)
+        dead = noted.read_text(errors="replace").split() if noted.exists() else []
+        dead = [each for each in dead if each.startswith(here)][-ATTEMPTS:]
+        self.identity, self._owner = f"{here}{secrets.token_hex(8)}", owner
+        self.before, self.progress, self._lost = None, None, None
+        write_private(noted, "\n".join((*dead, self.identity)).encode())
+        ending, is_gone = threading.Event(), False
+        renewing = threading.Thread(target=self._renew_until, args=(ending,), daemon=True)
+        try:
+            self._take(dead)
+        except Busy:
+            noted.unlink()
+            raise
+        renewing.start()
+        try:
+            yield
+        finally:
+            ending.set()
+            renewing.join()
+            with suppress(KubeFailed):  # it expires, or the next command here takes it at once
+                self._release()
+                is_gone = True
+            if is_gone:
+                noted.unlink(missing_ok=True)
+            self.identity = ""
+
+    def confirm(self) -> None:
+        """Renew it now. Raises LockLost if it is not ours any more, or if that is not known."""
+        deadline, why = CLOCK.seconds() + LIFE_SECONDS, "Its answers came too late."
+        while CLOCK.seconds() < deadline:
+            try:
+                if self._renew() and self.is_fresh:
+                    return
+            except KubeUnreachable as error:
+                why = f"{error.what} {error.why}".strip()
+                CLOCK.sleep(1.0)
+        raise LockLost(
+            "This command could not confirm its lock on the cluster and has stopped. Nothing was changed after that.",
+            why=why,
+            remedy="When Kubernetes answers, run the same command again: it continues from the current state.",
+        )
+
+    @property
+    def is_fresh(self) -> bool:
+        """By the clock that has gone further: either of them may have stood still."""
+        age = max(CLOCK.seconds() - self._renewed[0], time.time() - self._renewed[1])
+        return self._lost is None and age < FRESH_SECONDS
+
+    def holder(self) -> Holder | None:
+        """Who seems to hold it, by the clock of that machine. Only for reports."""
+        found = self.place.get()
+        holder = holder_in(found) if found is not None and identity_in(found) else None
+        return holder if holder is not None and holder.silent < LIFE_SECONDS else None
+
+    def _take(self, dead: list[str]) -> None:
+        for _ in range(ATTEMPTS):
+            found = self.place.get()
+            if found is not None and identity_in(found) not in ("", *dead):
+                found = self._when_expired(found)
+            with suppress(KubeConflict, *(() if found is None else (KubeNotFound,))):
+                self._write(found)
+                self.before = holder_in(found) if found and identity_in(found) else None
+                return
+        raise Busy(
+            "Other commands are changing this cluster.",
+            why=f"They were faster to take {self.place}.",
+            remedy="Run this again.",
+        )
+
+    def _when_expired(self, found: KubeObject) -> KubeObject | None:
+        """The same object, or None if it was released. Raises Busy at the first sign of life."""
+        since, is_told = CLOCK.seconds(), False
+        while (waited := CLOCK.seconds() - since) < LIFE_SECONDS:
+            if waited > 2 * RENEW_SECONDS and not is_told:
+                is_told = True
+                self._tell(
+                    f"The holder of the lock shows no sign of life: {holder_in(found).owner}. "
+                    f"Waiting {LIFE_SECONDS - waited:.0f} s until its lock expires."
+                )
+            CLOCK.sleep(LOOK_SECONDS if waited < 2 * RENEW_SECONDS else 1.0)
+            now = self.place.get()
+            if now is None or not identity_in(now):
+                return now
+            if now["spec"] != found["spec"]:
+                raise self._busy(holder_in(now))
+            found = now
+        return found
+
+    def _busy(self, holder: Holder) -> Busy:
+        held_for = holder.held_for(datetime.now(UTC))
+        since = f"has held {self.place} for {held_for}" if held_for else f"holds {self.place}"
+        return Busy(
+            f"Another etcdpilot is changing this cluster: {holder.owner}.",
+            why=f"It {since}{f' and is at {holder.progress}' if holder.progress else ''}.",
+            remedy=f"Wait until it has finished, then run this again. {QUESTION}",
+        )
+
+    def _renew_until(self, ending: threading.Event) -> None:
+        while not ending.wait(RENEW_SECONDS):
+            try:
+                self._renew()
+            except KubeFailed:
+                continue  # `confirm` reports it before the next change
+            except LockLost:
+                return
+
+    def _renew(self) -> bool:
+        """False if it must be tried again: an earlier renewal has arrived without an answer."""
+        with self._writing:
+            if self._lost is not None:
+                raise self._lost
+            with suppress(KubeConflict, KubeNotFound):
+                self._write(self._ours)
+                return True
+            found = self.place.get()
+            if found is None or identity_in(found) != self.identity:
+                self._lost = self._taken(found)
+                raise self._lost
+            self._ours = found
+            return False
+
+    def _taken(self, found: KubeObject | None) -> LockLost:
+        why = f"Somebody has deleted {self.place}, or another etcdpilot took over and finished."
+        if found is not None and identity_in(found):
+            why = f"Another etcdpilot has taken over: {holder_in(found).owner}."
+        return LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
+
+    def _write(self, before: KubeObject | None) -> None:
+        sent, now = (CLOCK.seconds(), time.time()), f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
+        is_ours = before is not None and identity_in(before) == self.identity
+        spec = {
+            "holderIdentity": self.identity,
+            "leaseDurationSeconds": LIFE_SECONDS,
+            "acquireTime": before["spec"].get("acquireTime") if before and is_ours else now,
+            "renewTime": now,
+        }
+        notes = {OWNER: self._owner, STEP: self.progress.line if self.progress else ""}
+        self._ours = self.place.put(before, {"spec": spec}, notes)
+        self._renewed = sent
+
+    def _release(self) -> None:
+        """It is left alone if another command has it."""
+        with suppress(KubeConflict):
+            self.place.delete(self._ours)
+            return
+        found = self.place.get()
+        if found is not None and identity_in(found) == self.identity:
+            self.place.delete(found)
+
+
+def local_name(folder: Path) -> str:
+    """Differs for a copy of the folder, whose lock of the kernel says nothing about the holder."""
+    status = folder.stat()
+    return f"{socket.gethostname()}/{status.st_dev:x}.{status.st_ino:x}/"
+
+
+def identity_in(lease: KubeObject) -> str:
+    return lease.get("spec", {}).get("holderIdentity") or ""
+
+
+def holder_in(lease: KubeObject) -> Holder:
+    notes, silent = lease["metadata"].get("annotations") or {}, 0.0
+    with suppress(KeyError, TypeError, ValueError):
+        renewed = datetime.fromisoformat(lease["spec"]["renewTime"])
+        silent = (datetime.now(UTC) - renewed).total_seconds()
+    owner = printable(notes.get(OWNER) or identity_in(lease))
+    return Holder(owner, max(0, int(silent)), Progress.parse(notes.get(STEP, "")))

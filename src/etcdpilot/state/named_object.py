@@ -1,0 +1,73 @@
+"""One object of Kubernetes that belongs to the state of a cluster, for synchronous callers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Mapping
+from dataclasses import field
+from typing import Any, TypeVar
+
+from etcdpilot.kube.errors import KubeUnreachable
+from etcdpilot.kube.interface import KubeApi, KubeKind, KubeObject
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command
+
+GROUP = "etcdpilot.invalid"
+ANSWER_SECONDS = 15.0
+Answer = TypeVar("Answer")
+
+
+def annotation(name: str) -> str:
+    return f"{GROUP}/{name}"
+
+
+@dataclass(frozen=True, slots=True)
+class NamedObject:
+    """`kubectl`: how the user reaches its namespace."""
+
+    api: KubeApi
+    kind: KubeKind
+    namespace: str
+    name: str
+    kubectl: Command
+    labels: Mapping[str, str] = field(default_factory=dict)
+
+    def __str__(self) -> str:
+        return f"the {self.kind.name} {self.namespace}/{self.name}"
+
+    def get(self) -> KubeObject | None:
+        return self._wait_for(self.api.get(self.kind, self.namespace, self.name))
+
+    def put(
+        self, before: KubeObject | None, content: KubeObject, annotations: Mapping[str, str]
+    ) -> KubeObject:
+        """Raises KubeConflict unless the object is still `before`. What others have added stays,
+        except for an owner, with which Kubernetes would delete it."""
+        old = before["metadata"] if before else {}
+        metadata = {
+            **{x: old[x] for x in ("resourceVersion", "uid", "finalizers") if x in old},
+            "name": self.name,
+            "namespace": self.namespace,
+            "labels": {**(old.get("labels") or {}), **self.labels},
+            "annotations": {**(old.get("annotations") or {}), **annotations},
+        }
+        head = {"apiVersion": self.kind.api_version, "kind": self.kind.name, "metadata": metadata}
+        document = head | content
+        return self._wait_for(self.api.replace(document) if before else self.api.create(document))
+
+    def delete(self, before: KubeObject) -> None:
+        """Raises KubeConflict unless the object is still `before`."""
+        uid, version = (before["metadata"][each] for each in ("uid", "resourceVersion"))
+        self._wait_for(
+            self.api.delete(self.kind, self.namespace, self.name, uid=uid, version=version)
+        )
+
+    def _wait_for(self, request: Coroutine[Any, Any, Answer]) -> Answer:
+        try:
+            return self.api.blocking(asyncio.wait_for(request, ANSWER_SECONDS))
+        except TimeoutError:
+            raise KubeUnreachable(
+                self.api.server,
+                f"The API server at {self.api.server} does not answer.",
+                why=f"A request for {self} took more than {ANSWER_SECONDS:.0f} s.",
+            ) from None

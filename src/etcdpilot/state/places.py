@@ -1,0 +1,35 @@
+"""Where records are, for people and for other programs. Only the store knows how they are kept."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from etcdpilot.model.advice import Command
+
+
+class RecordPlaces:
+    """Each record is a file below `root`. A store that keeps them elsewhere has a subclass."""
+
+    is_shared = False  # other machines read and write the same records
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+
+    @property
+    def whole(self) -> str:
+        """The place of all records, as it stands within a sentence."""
+        return str(self.root)
+
+    def of(self, name: str) -> str:
+        """The place of a record, or of a folder of them. It may begin a sentence."""
+        return str(self.root / name)
+
+    def removal(self, *names: str) -> Command:
+        return Command.shell("rm {}", [self.root / name for name in names])
+
+    def showing(self, name: str) -> Command:
+        return Command.shell("cat {}", self.root.absolute() / name)
+
+    def file(self, name: str) -> Path:
+        """A file with the present content of the record. It is missing if the record is."""
+        return self.root / name
