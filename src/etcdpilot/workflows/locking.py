@@ -86,8 +86,8 @@ def lock_of(
             file = state_home() / "locks" / context.identity.cluster_id
             return locked_cluster(context.connection, owner, context.clock, file, tell_on_stderr)
         case LockPlace.LEASE:
-            from etcdpilot.applying.lease_lock import LeaseLock
             from etcdpilot.state.secret_store import RecordSecret
+            from etcdpilot.workflows.lease_lock import LeaseLock
 
             store = context.state.store
             assert isinstance(store, RecordSecret), "the folder was opened without `state_of`"
