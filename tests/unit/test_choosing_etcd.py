@@ -158,7 +158,7 @@ def test_unreachable_sources_cost_only_a_few_seconds_in_total() -> None:
 def test_once_a_source_answers_the_others_get_their_full_time() -> None:
     patience = Patience(each=3, left=0)
     patience.answered()
-    assert patience.limit() == 3
+    assert patience.limit() > 3
 
 
 @pytest.mark.parametrize("scheme", ["http", "HTTP", "ftp"])

@@ -27,8 +27,10 @@ from etcdpilot.model.etcd.etcd_options import (
     why_unavailable,
 )
 from etcdpilot.model.etcd.releases import (
+    ENDED,
     FLAWS,
     KNOWN_BAD,
+    NEVER,
     RECOMMENDED,
     flaws_of,
     recommended,
@@ -480,8 +482,12 @@ def test_releases_before_3_4_are_refused():
 
 
 def test_no_recommended_release_has_a_known_defect():
-    assert all(flaws_of(version) == () for version in RECOMMENDED.values())
+    assert all(
+        flaws_of(version) == () for version in RECOMMENDED.values() if version.line not in ENDED
+    )
     assert all(recommended(Version(*flaw.line, 0)) for flaw in (*FLAWS, *KNOWN_BAD))
     assert all(
-        flaw.since < flaw.fixed <= RECOMMENDED[flaw.line].patch for flaw in (*FLAWS, *KNOWN_BAD)
+        flaw.since < flaw.fixed <= RECOMMENDED[flaw.line].patch
+        for flaw in (*FLAWS, *KNOWN_BAD)
+        if flaw.fixed != NEVER or flaw.line not in ENDED
     )

@@ -70,3 +70,8 @@ def test_programs_of_another_architecture_are_known_by_their_directory(tmp_path:
         program.write_bytes(b"not for this processor")
         program.chmod(0o755)
     assert way("3.3.27", "3.5", str(tmp_path)) == ["3.4.45", "3.5.36"]
+
+
+def test_the_way_to_3_7_needs_a_late_3_6(tmp_path: Path):
+    with pytest.raises(Refused, match=r"also needs etcd 3\.6 \(3\.6\.11 or newer\)"):
+        way("3.5.35", "3.7.3", with_releases(tmp_path, "3.6.10", "3.7.3"))

@@ -146,7 +146,12 @@ def test_a_stopped_cluster_is_started_and_saved_before_it_is_upgraded():
 
 @pytest.mark.parametrize(
     "had, wanted, why",
-    [("3.5.35", "3.7.3", "in one step"), ("3.5.16", "3.6.16", "yet"), ("3.5.35", "3.5.1", "3.5.1")],
+    [
+        ("3.5.35", "3.7.3", "in one step"),
+        ("3.5.16", "3.6.16", "yet"),
+        ("3.6.10", "3.7.3", "yet"),
+        ("3.5.35", "3.5.1", "3.5.1"),
+    ],
 )
 def test_a_stopped_cluster_is_refused_the_same_upgrades_as_a_running_one(
     had: str, wanted: str, why: str
@@ -332,6 +337,8 @@ def test_a_replacement_starts_despite_the_longer_log_of_its_predecessor():
         ("3.5.35", "3.6.16", ["3.6.16"]),
         ("3.5.16", "3.6.16", [str(RECOMMENDED[3, 5]), "3.6.16"]),
         ("3.4.23", "3.7.3", [str(RECOMMENDED[3, 5]), str(RECOMMENDED[3, 6]), "3.7.3"]),
+        ("3.6.10", "3.7.3", [str(RECOMMENDED[3, 6]), "3.7.3"]),
+        ("3.6.11", "3.7.3", ["3.7.3"]),
         ("3.6.16", "3.5.35", ["3.5.35"]),
         ("3.1.10", "3.5.35", ["3.2.32", "3.3.27", "3.4.45", "3.5.35"]),
         ("3.2.32", "3.4.23", ["3.2.32", "3.3.27", "3.4.23"]),

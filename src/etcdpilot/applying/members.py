@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.etcd.errors import NotYet, Rejected, UnknownOutcome
+from etcdpilot.etcd.errors import NotYet, Rejected, Unavailable, UnknownOutcome
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
@@ -149,8 +149,8 @@ async def promote(step: PromoteLearner, context: StepContext) -> AsyncIterator[s
         if not isinstance(observed.status(name), Known):
             return "it does not answer"
         try:
-            await context.connection.client().cluster.promote(entry.id)
-        except (NotYet, UnknownOutcome) as error:
+            await leader_of(observed, context.connection).promote(entry.id)
+        except (NotYet, Unavailable, UnknownOutcome) as error:
             return f"{error.why or error.what}{progress(name, observed)}"
         return ""
 
@@ -168,6 +168,16 @@ async def promote(step: PromoteLearner, context: StepContext) -> AsyncIterator[s
     # It votes at once, but answers linearizable reads only after it has received the change itself.
     async for on in answers((name,), context):
         yield on
+
+
+def leader_of(observed: EtcdObservation, connection: ClusterConnection) -> Cluster:
+    """Any member if the leader is not known. Before 3.5.28 and 3.6.6, a follower passes a promotion
+    on without the user of the certificate, and then waits until the request times out."""
+    client = connection.client()
+    for name, status in observed.statuses:
+        if leads(status) and name in connection.endpoints:
+            return client.at(connection.endpoints[name]).cluster
+    return client.cluster
 
 
 def progress(name: str, observed: EtcdObservation) -> str:

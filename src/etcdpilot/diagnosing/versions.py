@@ -23,6 +23,7 @@ from etcdpilot.model.etcd.releases import (
     RECOMMENDED,
     flaws_of,
     lines_up_to,
+    without_flaws,
 )
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
@@ -61,7 +62,7 @@ def flaws(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def upgrading(version: Version, evidence: ClusterEvidence) -> Advice:
-    to = RECOMMENDED[version.line]
+    to = without_flaws(version)
     if evidence.managed:
         return "Upgrade without an interruption: " + upgrade_command(str(to), evidence)
     return f"Upgrade to {to} or newer, one member at a time."

@@ -11,7 +11,7 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from etcdpilot.hosts.programs import OF_ROOT
+from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.write import GO_TO
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
@@ -22,13 +22,14 @@ from etcdpilot.model.errors import HostFailed
 LISTEN = (
     GO_TO
     + OF_ROOT
+    + VERSION_OF
     + r"""
 place=$1 etcd=$2
 shift 2
 of_root "$etcd" || exit
 rm -rf -- "$place" && mkdir -p -m 700 -- "$place" && go_into_own "$place" || exit
 exec 3<&0
-env -i PATH="$PATH" "$etcd" --data-dir data "$@" >log 2>&1 </dev/null &
+env -i PATH="$PATH" $(consent_for "$etcd" </dev/null) "$etcd" --data-dir data "$@" >log 2>&1 </dev/null &
 etcd=$!
 { timeout 20 cat <&3 >/dev/null 2>&1; kill -9 "$etcd" 2>/dev/null; } &
 wait "$etcd" 2>/dev/null

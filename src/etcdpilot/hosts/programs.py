@@ -21,3 +21,18 @@ of_root() {
 """
 
 REQUIRE = OF_ROOT + 'for file; do of_root "$file" || exit; done'
+
+# On some processors, etcd before 3.5 only prints the variable that it wants, even for --version.
+# consent_for COMMAND…: prints that assignment, if any. version_of COMMAND…: prints the version.
+VERSION_OF = r"""
+consent_for() {
+    "$@" --version 2>/dev/null | sed -n 's/.* without \(ETCD_UNSUPPORTED_ARCH=[a-z0-9]*\) set$/\1/p'
+}
+version_of() {
+    if ! printed=$("$@" --version); then
+        consent=$(consent_for "$@")
+        [ -n "$consent" ] && printed=$(env "$consent" "$@" --version) || return 1
+    fi
+    printf '%s\n' "$printed" | sed '/ETCD_UNSUPPORTED_ARCH is set/d'
+}
+"""

@@ -11,7 +11,7 @@ from functools import partial
 
 from etcdpilot.hosts import static_pods
 from etcdpilot.hosts.examining import RunScript
-from etcdpilot.hosts.programs import OF_ROOT
+from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.remote_machine import read_from
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
 from etcdpilot.hosts.survey import FoundEtcd
@@ -36,13 +36,14 @@ SYSTEM_AUTHORITIES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/
 # user can change, as after unpacking a release with tar, runs as nobody.
 ASK_RELEASE = (
     OF_ROOT
+    + VERSION_OF
     + r"""
 [ -f "$1" ] || exit 0
 [ "$(head -c 4 -- "$1" | tail -c 3)" = ELF ] || { echo script; exit 0; }
 if of_root "$1" 2>/dev/null; then
-    timeout 10 "$1" --version
+    version_of timeout 10 "$1"
 else
-    timeout 10 setpriv --reuid=65534 --regid=65534 --clear-groups --no-new-privs /proc/self/fd/3 --version 3<"$1"
+    version_of timeout 10 setpriv --reuid=65534 --regid=65534 --clear-groups --no-new-privs /proc/self/fd/3 3<"$1"
 fi 2>/dev/null | head -n 1
 exit 0
 """

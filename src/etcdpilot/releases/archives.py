@@ -15,7 +15,7 @@ import urllib.error
 import urllib.request
 import zipfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import IO, Any
 from urllib.parse import urlsplit
@@ -95,7 +95,9 @@ def fetch(address: str, to: Path, patience: Patience, what: str = "") -> None:
 
 def open_remote(address: str, patience: Patience) -> IO[bytes]:
     try:
-        stream = first_answer(lambda: open_address(address), patience)
+        stream = first_answer(
+            lambda: open_address(address, on_redirect=patience.answered), patience
+        )
     except urllib.error.HTTPError:
         patience.answered()  # although there is no archive
         raise
@@ -174,21 +176,28 @@ def not_fetched(address: str, error: Exception) -> SpecError:
     )
 
 
-def open_address(address: str, start: int = 0) -> IO[bytes]:
+def open_address(
+    address: str, start: int = 0, on_redirect: Callable[[], None] = lambda: None
+) -> IO[bytes]:
     if "://" not in address:
         return Path(address).open("rb")
     request = Request(address, headers={"Range": f"bytes={start}-"} if start else {})
-    return urllib.request.build_opener(OnlyHttpsRedirects).open(request, timeout=SECONDS)  # type: ignore[no-any-return]
+    opener = urllib.request.build_opener(OnlyHttpsRedirects(on_redirect))
+    return opener.open(request, timeout=SECONDS)  # type: ignore[no-any-return]
 
 
 class OnlyHttpsRedirects(urllib.request.HTTPRedirectHandler):
     """Does not follow a redirect from https to http."""
+
+    def __init__(self, on_redirect: Callable[[], None] = lambda: None) -> None:
+        self.on_redirect = on_redirect
 
     def redirect_request(
         self, req: Request, fp: IO[bytes], code: int, msg: str, headers: Any, newurl: str
     ) -> Any:
         if req.full_url.startswith("https:") and not newurl.startswith("https:"):
             raise urllib.error.URLError(f"it redirects from https to {newurl}")
+        self.on_redirect()
         return super().redirect_request(req, fp, code, msg, headers, newurl)
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.processors import CONSENT, consent_for
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 
@@ -168,13 +169,15 @@ def version_of(binary: Path) -> Version:
     try:
         result = subprocess.run(
             [str(binary), "--version"],
+            env=os.environ | consent_for(PROCESSOR),
             capture_output=True,
             text=True,
             errors="replace",
             timeout=ANSWER_SECONDS,
             check=False,
         )
-        line = result.stdout.partition("\n")[0]
+        said = (each for each in result.stdout.splitlines() if f"{CONSENT} is set" not in each)
+        line = next(said, "")
         if not line.startswith("etcd Version:"):
             raise ValueError(
                 f"`{binary} --version` prints {(line or result.stderr.strip() or 'nothing')[:120]!r}"

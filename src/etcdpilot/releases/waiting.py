@@ -18,6 +18,7 @@ Result = TypeVar("Result")
 
 EACH_SECONDS = 3.0
 ALL_SECONDS = 6.0
+ONLINE_SECONDS = 30.0
 SHORTEST = 0.5
 TICK = 0.1
 LOOKING = "Looking for a release of etcd"
@@ -43,8 +44,8 @@ class Patience:
         return TimeoutError(f"no answer within {seconds:.0f} s")
 
     def answered(self) -> None:
-        """There is a network, so the limit for all attempts together no longer applies."""
-        self.left = math.inf
+        """There is a network, so the short limits no longer apply: it may be a slow one."""
+        self.each, self.left = max(self.each, ONLINE_SECONDS), math.inf
 
 
 def patient() -> Patience:
@@ -69,10 +70,11 @@ class Call(threading.Thread, Generic[Result]):
 
 
 def first_answer(call: Callable[[], Result], patience: Patience) -> Result:
-    """The result of the call, or its error. Raises TimeoutError if it takes too long."""
+    """The result of the call, or its error. Raises TimeoutError if it takes too long. The call gets
+    more time if it tells `patience` meanwhile that something has answered."""
     limit, running, begun = patience.limit(), Call(call), time.monotonic()
     running.start()
-    while running.is_alive() and time.monotonic() - begun < limit:
+    while running.is_alive() and time.monotonic() - begun < (limit := patience.limit()):
         report(DownloadProgress(LOOKING))
         running.join(TICK)
     report(None)

@@ -19,7 +19,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory, Package, Wheel
-from etcdpilot.planning.checks.versions import SAFE_FOR_3_6, releases_on_the_way
+from etcdpilot.planning.checks.versions import LEAVE_FROM, releases_on_the_way
 from etcdpilot.planning.commands.v2_store import V2Terms
 from etcdpilot.releases.local_binaries import HERE, has_own_directory
 from etcdpilot.releases.shelf import Shelf
@@ -48,9 +48,10 @@ def require_whole_way(now: Version, target: Version, shelf: Shelf) -> None:
     """Before the first member changes, so that the upgrade does not end halfway."""
     lines = [(now.major, minor) for minor in range(now.minor + 1, target.minor)]
     missing = [f"{major}.{minor}" for major, minor in lines if not shelf.newest((major, minor))]
-    last_of_3_5 = max(now, shelf.newest(SAFE_FOR_3_6.line) or now)
-    if last_of_3_5 < SAFE_FOR_3_6 and target.line > SAFE_FOR_3_6.line:
-        missing = [each for each in missing if each != "3.5"] + [f"3.5 ({SAFE_FOR_3_6} or newer)"]
+    for line, (needed, _) in LEAVE_FROM.items():
+        if max(now, shelf.newest(line) or now) < needed and target.line > line:
+            name = f"{line[0]}.{line[1]}"
+            missing = [each for each in missing if each != name] + [f"{name} ({needed} or newer)"]
     if shelf.directory_of(target) is None:
         missing.append(str(target))
     if missing:

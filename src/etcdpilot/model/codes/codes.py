@@ -160,12 +160,12 @@ PROMISES: dict[str, Explanation] = {
         + " does that by itself if it can find the releases. Otherwise the message names the next one.",
     ),
     "I20": Explanation(
-        "The way to etcd 3.6 is checked",
-        "A member is too old for a direct upgrade to 3.6, still serves the v2 API, or disagrees with the others about "
+        "The ways to etcd 3.6 and 3.7 are checked",
+        "A member is too old for a direct upgrade, still serves the v2 API, or disagrees with the others about "
         "the list of members.",
         "etcd 3.6 does not start on data of the v2 API. After an upgrade from an old 3.5, members that were removed can "
-        "come back.",
-        "Upgrade to the newest 3.5 first. The message names this release. Copy the keys of the v2 API to v3, then "
+        "come back. Releases before 3.6.11 may not work beside 3.7.",
+        "Upgrade to the newest patch first. The message names this release. Copy the keys of the v2 API to v3, then "
         "upgrade with --drop-v2.",
     ),
     "I21": Explanation(

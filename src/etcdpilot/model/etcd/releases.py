@@ -12,6 +12,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.versions import Version
 
 Line = tuple[int, int]
+NEVER = 10_000  # as `fixed`: the line ended with this bug
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +29,8 @@ class Flaw:
         return version.line == self.line and self.since <= version.patch < self.fixed
 
     def __str__(self) -> str:
+        if self.fixed == NEVER:
+            return f"{Version(*self.line, self.since)} and all later {self.line[0]}.{self.line[1]}: {self.what}"
         first, last = Version(*self.line, self.since), Version(*self.line, self.fixed - 1)
         return f"{first}: {self.what}" if first == last else f"{first} to {last}: {self.what}"
 
@@ -40,7 +43,8 @@ LAST_OF_OLD = {(3, 1): Version(3, 1, 20), (3, 2): Version(3, 2, 32), (3, 3): Ver
 # The last patch of a line that is no longer maintained.
 ENDED = {(3, 4): ("June 2026", Version(3, 4, 45))}
 
-# The newest patch of each line when this release of etcdpilot was made. None has a known flaw.
+# The newest patch of each line when this release of etcdpilot was made. Those of maintained
+# lines have no known flaw.
 RECOMMENDED = {
     (3, 4): Version(3, 4, 45),
     (3, 5): Version(3, 5, 36),
@@ -79,6 +83,7 @@ PUT_BYPASS = (
 )
 NO_MEMBER_LIST = "with auth on, only root may list members or alarms"
 ADD_WHILE_DOWN = "no member can be added while another is down, even though quorum holds"
+ONLY_LEADER_PROMOTES = "while auth is on, a learner can be promoted only through the leader"
 UPDATE_PROMOTES = "updating a learner's URLs promotes it"
 CRL_BYPASS = (
     "with listen-client-http-urls, the gRPC port accepts revoked certificates (GHSA-3wh4-j44w-pg92)"
@@ -96,6 +101,7 @@ FLAWS = (
     Flaw((3, 4), 0, 25, "a client can act with another's permission (CVE-2021-28235)"),
     Flaw((3, 4), 0, 42, AUTH_BYPASS),
     Flaw((3, 4), 0, 44, PUT_BYPASS),
+    Flaw((3, 4), 0, NEVER, WATCH_LEAK),
     Flaw((3, 4), 42, 43, NO_MEMBER_LIST),
     Flaw((3, 5), 0, 23, "data can be corrupted", True),
     Flaw((3, 5), 0, 6, "a crash while defragmenting can leave members with different data", True),
@@ -109,6 +115,7 @@ FLAWS = (
     Flaw((3, 5), 0, 33, WATCH_LEAK),
     Flaw((3, 5), 0, 33, HANDSHAKES),
     Flaw((3, 5), 8, 32, CRL_BYPASS),
+    Flaw((3, 5), 0, 28, ONLY_LEADER_PROMOTES),
     Flaw((3, 5), 0, 30, ADD_WHILE_DOWN),
     Flaw((3, 5), 0, 31, UPDATE_PROMOTES),
     Flaw((3, 5), 28, 29, NO_MEMBER_LIST),
@@ -125,12 +132,8 @@ FLAWS = (
     Flaw((3, 6), 0, 14, WATCH_LEAK),
     Flaw((3, 6), 0, 14, HANDSHAKES),
     Flaw((3, 6), 0, 13, CRL_BYPASS),
-    Flaw(
-        (3, 6),
-        0,
-        6,
-        "force-new-cluster keeps learners, and while auth is on, a learner can be promoted only through the leader",
-    ),
+    Flaw((3, 6), 0, 6, "force-new-cluster keeps learners"),
+    Flaw((3, 6), 0, 6, ONLY_LEADER_PROMOTES),
     Flaw((3, 6), 0, 11, ADD_WHILE_DOWN),
     Flaw((3, 6), 0, 12, UPDATE_PROMOTES),
     Flaw((3, 6), 9, 10, NO_MEMBER_LIST),
@@ -188,6 +191,11 @@ def recommended(version: Version) -> Version | None:
     return RECOMMENDED.get(version.line)
 
 
+def without_flaws(version: Version) -> Version:
+    """The nearest recommended release, from this line on, that has no known bug."""
+    return min(each for each in RECOMMENDED.values() if each >= version and not flaws_of(each))
+
+
 def newest_of(line: Line) -> Version | None:
     """The release that an upgrade to this line installs; None for an unknown line."""
     return RECOMMENDED.get(line) or LAST_OF_OLD.get(line)
@@ -217,7 +225,8 @@ def _badness(version: Version) -> str:
 
 
 def _what_was_fixed(version: Version) -> str:
-    if _badness(version) or not (known := flaws_of(version)):
+    known = [flaw for flaw in flaws_of(version) if flaw.fixed != NEVER]
+    if _badness(version) or not known:
         return ""
     named = "; ".join(flaw.what for flaw in known[:3])
     more = f"; and {len(known) - 3} more" if len(known) > 3 else ""

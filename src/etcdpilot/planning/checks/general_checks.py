@@ -39,6 +39,7 @@ from etcdpilot.planning.checks.proof import (
     quorum_refusals,
     stopped_majority_refusals,
 )
+from etcdpilot.planning.checks.versions import processor_refusals
 
 Steps = tuple[Step, ...]
 CheckName = Literal[
@@ -48,6 +49,7 @@ CheckName = Literal[
     "hosts",
     "cluster ID",
     "learners",
+    "processors",
     "static pods",
     "nodes",
     "stopped majority",
@@ -84,6 +86,7 @@ CHECKS = (
         "cluster ID", Trait.NEEDS_MAJORITY | Trait.ONLY_REQUESTS, foreign_cluster_refusals
     ),
     GeneralCheck("learners", Trait.NEEDS_MAJORITY, learner_support_refusals),
+    GeneralCheck("processors", Trait.INSTALLS | Trait.RESTARTS, processor_refusals),
     GeneralCheck("static pods", Trait.INSTALLS | Trait.RESTARTS, static_pod_refusals),
     GeneralCheck("nodes", Trait.STARTS | Trait.PART_OF_RENEWAL, node_refusals),
     GeneralCheck("stopped majority", Trait.MAY_COST_QUORUM, stopped_majority_refusals),

@@ -34,14 +34,24 @@ from etcdpilot.model.steps.release_steps import (
     EnableDowngrade,
     SaveRaftSnapshots,
 )
+from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, Step
 from etcdpilot.planning.checks.adopted import is_as_found
 from etcdpilot.planning.checks.last_runs import missing_release_refusals, releases
 from etcdpilot.planning.checks.v2_api import v2_refusals
+from etcdpilot.platforms.processors import processor_refusal
 
-# Since this release, the data on the disk also shows promotions and removals correctly, as 3.6
-# needs.
-SAFE_FOR_3_6 = Version(3, 5, 32)
+# For a line: the release that all members need before they leave it for the next, and why.
+LEAVE_FROM = {
+    (3, 5): (
+        Version(3, 5, 32),
+        "With data of releases before {}, etcd 3.6 can bring back removed members and old learners.",
+    ),
+    (3, 6): (
+        Version(3, 6, 11),
+        "etcd requires {} or newer on all members: earlier releases may not work beside 3.7.",
+    ),
+}
 FIRST_WITH_DOWNGRADE = (3, 6)
 
 
@@ -143,6 +153,26 @@ def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     yield from out_of_reach_refusals(wanted, observed, now, target)
 
 
+def processor_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """etcd before 3.5 does not start on some processors without a variable."""
+    wanted = inputs.wanted
+    if wanted.version is None or not wanted.abilities.installs_binaries:
+        return
+    touched = {
+        name
+        for step in steps
+        if step.traits & (Trait.INSTALLS | Trait.RESTARTS)
+        for name in step.hosts
+    }
+    for member in wanted.members:
+        host = inputs.observed.reachable.get(member.name)
+        if host is None or member.name not in touched:
+            continue
+        if refusal := processor_refusal(wanted.version, member, host):
+            yield refusal
+            return
+
+
 def out_of_reach_refusals(
     wanted: ClusterSpec, observed: Observation, now: dict[str, Version], target: Version
 ) -> Iterator[Refusal]:
@@ -209,6 +239,12 @@ def step_to(wanted: ClusterSpec, line: Line, change: str) -> Advice:
     return first + command(wanted, release)
 
 
+def needed_before_next(version: Version) -> Version | None:
+    """The later patch that must come before the next minor release, if any."""
+    needed, _ = LEAVE_FROM.get(version.line, (version, ""))
+    return needed if version < needed else None
+
+
 def releases_on_the_way(
     first: Version, target: Version, newest: Callable[[Line], Version | None] = newest_of
 ) -> tuple[Version, ...]:
@@ -216,8 +252,7 @@ def releases_on_the_way(
     `target`, which is the last one. `newest`: the release to take of a line."""
     way = []
     while first.major == target.major and first.line < target.line:
-        is_too_early = first.line == (3, 5) and first < SAFE_FOR_3_6
-        line = first.line if is_too_early else (first.major, first.minor + 1)
+        line = first.line if needed_before_next(first) else (first.major, first.minor + 1)
         following = newest(line) if line < target.line else None
         if following is None or following <= first:
             break
@@ -233,11 +268,11 @@ def upgrade_refusals(wanted: ClusterSpec, target: Version, first: Version) -> It
             step_to(wanted, (first.major, first.minor + 1), "Upgrade"),
             "I19",
         )
-    elif first.line == (3, 5) and first < SAFE_FOR_3_6:
+    elif needed := needed_before_next(first):
         yield Refusal(
             f"etcd {first} cannot be upgraded to {target} yet.",
-            f"With data of releases before {SAFE_FOR_3_6}, etcd 3.6 can bring back removed members and old learners.",
-            f"Upgrade to {SAFE_FOR_3_6} or newer first:\n" + command(wanted, RECOMMENDED[3, 5]),
+            LEAVE_FROM[first.line][1].format(needed),
+            f"Upgrade to {needed} or newer first:\n" + command(wanted, RECOMMENDED[first.line]),
             "I20",
         )
 
