@@ -26,6 +26,16 @@ settings.load_profile("etcdpilot")
 os.environ["ETCDPILOT_ETCD"] = usual_etcd()
 forking.allow()
 
+# No test uses the cloud accounts of whoever runs it, or asks a real metadata service for a role.
+for name in [each for each in os.environ if each.startswith(("AWS_", "AZURE_", "GOOGLE_"))]:
+    del os.environ[name]
+os.environ |= {
+    "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:1",
+    "GCE_METADATA_HOST": "127.0.0.1:1",
+    "GCE_METADATA_IP": "127.0.0.1:1",
+    "AZURE_MSI_ENDPOINT": "http://127.0.0.1:1",
+}
+
 # A shell starts background jobs without SIGINT, and programs that tests start would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import hmac
 import json
 import os
 import shutil
@@ -15,7 +17,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcdpilot.backups.object_store import ObjectStore, ObjectStoreOptions
+from etcdpilot.backups.object_store import ObjectStore
+from etcdpilot.backups.providers import ObjectStoreOptions
 from tests.local.raw_etcd import free_ports
 
 UP_SECONDS = 40.0
@@ -33,6 +36,31 @@ class S3Server:
 
     def make_bucket(self, name: str) -> None:
         request = urllib.request.Request(f"{self.filer}/buckets/{name}/", method="POST")
+        urllib.request.urlopen(request, timeout=10).close()
+
+    def make_locked_bucket(self, name: str, days: int) -> None:
+        """With Object Lock, and a default retention."""
+        self._put_as_owner(f"/{name}", "", {"x-amz-bucket-object-lock-enabled": "true"})
+        rule = f"<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>{days}</Days></DefaultRetention></Rule>"
+        body = f"<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>{rule}</ObjectLockConfiguration>"
+        self._put_as_owner(f"/{name}?object-lock=", body, {})
+
+    def _put_as_owner(self, target: str, body: str, headers: dict[str, str]) -> None:
+        """With signature version 4, because obstore has no calls for buckets."""
+        now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        digest = hashlib.sha256(body.encode()).hexdigest()
+        host = self.endpoint.removeprefix("http://")
+        signed = headers | {"host": host, "x-amz-content-sha256": digest, "x-amz-date": now}
+        names, (path, _, query) = ";".join(sorted(signed)), target.partition("?")
+        lines = "".join(f"{name}:{signed[name]}\n" for name in sorted(signed))
+        asked = hashlib.sha256("\n".join(("PUT", path, query, lines, names, digest)).encode())
+        scope, key = f"{now[:8]}/us-east-1/s3/aws4_request", f"AWS4{SECRET}".encode()
+        for part in (*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{asked.hexdigest()}"):
+            key = hmac.digest(key, part.encode(), "sha256")
+        login = f"AWS4-HMAC-SHA256 Credential=owner/{scope}, SignedHeaders={names}, Signature={key.hex()}"
+        request = urllib.request.Request(
+            self.endpoint + target, body.encode(), signed | {"Authorization": login}, method="PUT"
+        )
         urllib.request.urlopen(request, timeout=10).close()
 
     def store(
@@ -61,7 +89,9 @@ def s3_server(folder: Path) -> Iterator[S3Server]:
         "credentials": [{"accessKey": KEY, "secretKey": SECRET}],
         "actions": rights,
     }
-    users.write_text(json.dumps({"identities": [user]}))
+    keys = [{"accessKey": "owner", "secretKey": SECRET}]
+    owner = {"name": "owner", "credentials": keys, "actions": ["Admin"]}
+    users.write_text(json.dumps({"identities": [user, owner]}))
     arguments = [
         f"-dir={folder}",
         "-ip=127.0.0.1",

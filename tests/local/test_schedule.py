@@ -210,9 +210,7 @@ async def test_the_secrets_of_a_local_timer_are_readable_by_root_only(
         "",
         str(secrets / "etcdpilot-backup-dev.env"),
     )
-    given = scheduling.credentials(
-        {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "s3cret", "OTHER": "x"}
-    )
+    given = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "s3cret"}
     installed = await scheduling.install(job, given)
     assert (
         secrets / "etcdpilot-backup-dev.env"

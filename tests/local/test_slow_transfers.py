@@ -16,10 +16,11 @@ import pytest
 
 from etcdpilot.backups import object_store
 from etcdpilot.backups.interface import StoreFailed
-from etcdpilot.backups.object_store import ObjectStore, ObjectStoreOptions
+from etcdpilot.backups.object_store import ObjectStore
+from etcdpilot.backups.providers import ObjectStoreOptions
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases import archives
-from etcdpilot.releases.waiting import patient, run_program, size_of
+from etcdpilot.releases.waiting import Patience, patient, run_program, size_of
 
 pytest.importorskip("obstore")
 pytestmark = pytest.mark.local
@@ -192,3 +193,21 @@ def test_a_package_manager_may_run_while_it_receives(tmp_path: Path):
     assert run("for n in $(seq 35); do echo >>package; sleep 0.1; done", 3).returncode == 0
     with pytest.raises(TimeoutError, match="received nothing more"):
         run("exec sleep 60", 0.3)
+
+
+def test_a_redirect_is_an_answer_although_the_second_host_is_slow(tmp_path: Path):
+    class Redirecting(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            is_first = self.path == "/release"
+            time.sleep(0 if is_first else 3)
+            self.send_response(302 if is_first else 200)
+            self.send_header("Location", "/elsewhere")
+            self.end_headers()
+            self.wfile.write(b"" if is_first else b"archive")
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Redirecting) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        address = f"http://127.0.0.1:{server.server_port}/release"
+        archives.fetch(address, tmp_path / "archive", Patience(each=2.5))
+        server.shutdown()
+    assert (tmp_path / "archive").read_bytes() == b"archive"

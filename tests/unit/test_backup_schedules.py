@@ -54,6 +54,7 @@ from etcdpilot.state.schedules import (
 )
 from etcdpilot.workflows import take_over
 from etcdpilot.workflows.backup_schedule import collect
+from etcdpilot.workflows.backups import Pruned
 from etcdpilot.workflows.status import known_backups
 from etcdpilot.workflows.timers import scheduling
 from tests.doubles.simulated_cluster import SimulatedCluster
@@ -396,9 +397,9 @@ def test_scheduled_backups_of_an_external_cluster_replace_old_ones(
     async def take_backup(*_: object, **__: object) -> Saved:
         return Saved(MANIFEST, "")
 
-    async def prune(*arguments: object, **_: object) -> tuple[tuple[()], tuple[SimpleNamespace]]:
+    async def prune(*arguments: object, **_: object) -> Pruned:
         assert arguments[1:3] == ("theirs", RetentionPolicy(daily=7))
-        return (), (SimpleNamespace(name="the-old-one"),)
+        return Pruned((), (SimpleNamespace(name="the-old-one"),))
 
     monkeypatch.setattr("etcdpilot.cli.backup.save.opened", lambda *_: nullcontext())
     monkeypatch.setattr("etcdpilot.workflows.backups.take_backup", take_backup)

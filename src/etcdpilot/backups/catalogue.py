@@ -19,7 +19,14 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
+from etcdpilot.backups.interface import (
+    AlreadyThere,
+    FileLocked,
+    NotThere,
+    SnapshotStore,
+    StoreFailed,
+    read_all,
+)
 from etcdpilot.files.writing import writing
 from etcdpilot.libs.snapshot.values import MANIFEST_FORMAT, V2_ENDING, Manifest
 from etcdpilot.model.errors import SpecError
@@ -110,13 +117,18 @@ async def discard_backup(store: SnapshotStore, name: str) -> None:
             await store.delete(name + ending)
         except NotThere:
             continue
+        except FileLocked:
+            if ending == ".db":
+                raise
+            return
 
 
 async def finish_deletions(store: SnapshotStore, stored: StoredBackups) -> None:
     """Delete what is left of backups whose snapshot is gone. Incomplete snapshots stay."""
     for manifest_name in stored.without_snapshot:
         if not await store.list(_snapshot_beside(manifest_name)):
-            await discard_backup(store, manifest_name.removesuffix(".json"))
+            with suppress(FileLocked):  # it was written later, so its lock ends later
+                await discard_backup(store, manifest_name.removesuffix(".json"))
 
 
 @asynccontextmanager

@@ -24,6 +24,7 @@ from etcdpilot.backups.interface import (
     AlreadyThere,
     InUse,
     NotThere,
+    Protection,
     StoredFile,
     StoreFailed,
     require_name,
@@ -88,6 +89,9 @@ class DirectoryStore:
         with _locked(path, fcntl.LOCK_SH) as is_held:
             is_file = path.is_file() and not path.is_symlink()
             yield path if is_held and is_file and is_trusted(path) else None
+
+    async def protection(self, name: str) -> Protection:
+        return Protection()
 
     async def require_usable(self) -> None:
         self.drafts()

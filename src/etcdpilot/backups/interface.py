@@ -23,6 +23,14 @@ class StoredFile:
     size: int
 
 
+@dataclass(frozen=True, slots=True)
+class Protection:
+    """What a store does against the deletion of a file."""
+
+    lock: str = ""  # such as `locked until 2027-01-31 12:00 UTC`
+    keeps_versions: bool = False  # a deletion only hides it
+
+
 class StoreFailed(HostFailed):
     """The store could not write or read a file; `host` is its URL."""
 
@@ -37,6 +45,10 @@ class NoBucket(NotThere):
 
 class InUse(StoreFailed):
     """Another command reads the file, so it is not deleted."""
+
+
+class FileLocked(StoreFailed):
+    """A retention rule of the store forbids deleting or replacing the file."""
 
 
 class AlreadyThere(Refused):
@@ -79,7 +91,12 @@ class SnapshotStore(Protocol):
         ...
 
     async def delete(self, name: str) -> None:
-        """NotThere if it does not exist; InUse if another command reads it in place."""
+        """NotThere if it does not exist; InUse if another command reads it in place; FileLocked
+        if the store refuses it."""
+        ...
+
+    async def protection(self, name: str) -> Protection:
+        """As far as the store tells it before a deletion."""
         ...
 
     async def require_usable(self) -> None:

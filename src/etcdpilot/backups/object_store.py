@@ -1,21 +1,20 @@
-"""Stores backups in an S3-compatible object store, with the library obstore (the extra `s3`).
+"""Stores backups with S3, Google Cloud Storage or Azure, through obstore (the extra `s3`).
 
-Small files are written conditionally: S3 refuses to replace an existing one. Large files are
-uploaded in parts, which cannot be conditional. Their names contain a part of their SHA-256, so two
-uploads with the same name have the same content, and the manifest, written last, shows which one
-was first.
+Small files are written conditionally if the store can do that: it then refuses to replace an
+existing one. Large files are uploaded in parts, which cannot be conditional. Their names contain a
+part of their SHA-256, so two uploads with the same name have the same content, and the manifest,
+written last, shows which one was first.
 """
 
 from __future__ import annotations
 
 import asyncio
-import re
+import os
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from datetime import timedelta
-from enum import Enum
+from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from pathlib import Path
 from typing import Any, assert_never
@@ -23,12 +22,22 @@ from typing import Any, assert_never
 from etcdpilot.backups.interface import (
     CHUNK,
     AlreadyThere,
+    FileLocked,
     NoBucket,
     NotThere,
+    Protection,
     StoredFile,
     StoreFailed,
     require_name,
 )
+from etcdpilot.backups.providers import (
+    AMAZON,
+    CredentialSource,
+    ObjectStoreOptions,
+    Provider,
+    StoreAccess,
+)
+from etcdpilot.backups.store_failures import PASSING, StoreTrouble, judge
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
 
@@ -47,18 +56,9 @@ DOWNLOAD_WITHIN = timedelta(days=365)
 RECONNECT_SECONDS = 20.0  # without a byte
 STALLED_SECONDS = 60.0  # without a byte, over all connections
 PAUSE_SECONDS = 0.5  # before the next connection
-
-
-@dataclass(frozen=True, slots=True)
-class ObjectStoreOptions:
-    """How to reach a bucket. For empty fields, the usual variables `AWS_…` are used."""
-
-    endpoint: str = ""  # empty: that of Amazon for the region
-    region: str = ""
-    access_key_id: str = ""
-    secret_access_key: str = field(default="", repr=False)
-    session_token: str = field(default="", repr=False)
-    ca_file: Path | None = None
+# A metadata service answers at once. Users who have only forgotten their keys wait this long.
+MACHINE_ROLE_WITHIN = timedelta(seconds=3)
+NAMED_ROLE_WITHIN = timedelta(seconds=20)
 
 
 @dataclass(slots=True)
@@ -86,54 +86,97 @@ class ObjectStore:
     """A bucket, or a prefix in it."""
 
     def __init__(
-        self, bucket: str, prefix: str = "", options: ObjectStoreOptions | None = None
+        self,
+        bucket: str,
+        prefix: str = "",
+        options: ObjectStoreOptions | None = None,
+        provider: Provider = AMAZON,
     ) -> None:
-        """SpecError if obstore is not installed, or refuses the options. Does not connect yet."""
-        self.bucket, self.prefix = bucket, prefix.strip("/")
+        """SpecError if obstore is not installed. Does not connect yet."""
+        self.bucket, self.prefix, self.provider = bucket, prefix.strip("/"), provider
         self._obstore = _obstore()
+        self._errors = (self._obstore.exceptions.BaseError, OSError)
         self._options = options or ObjectStoreOptions()
-        self._store = self._connect(ONE_REQUEST_WITHIN)
+        self._connections: dict[tuple[timedelta, int, bool], Any] = {}
+        self._has_credentials = False
+        # Learnt from refusals, because some stores reject the headers that others demand.
+        self._sends_checksums = False
+        self.writes_conditionally = True
 
     @cached_property
+    def access(self) -> StoreAccess:
+        return self.provider.access(self._options, os.environ)
+
+    @property
+    def _store(self) -> Any:
+        return self._connect(ONE_REQUEST_WITHIN)
+
+    @property
     def _downloads(self) -> Any:
         return self._connect(DOWNLOAD_WITHIN)
 
     @property
     def url(self) -> str:
-        return f"s3://{self.bucket}/{self.prefix}".rstrip("/")
+        return f"{self.provider.scheme}://{self.bucket}/{self.prefix}".rstrip("/")
 
     def drafts(self) -> Path | None:
         return None
 
     async def put(self, name: str, content: bytes) -> None:
+        """Without conditional writes, both of two writers at the same moment may succeed."""
         async with self._failures(f"write {require_name(name)}"):
-            await self._obstore.put_async(self._store, name, content, mode="create")
+            await self._require_new(name)  # some stores ignore the condition
+            if self.writes_conditionally:
+                try:
+                    return await self._put(name, content, "create")
+                except self._errors as error:
+                    if judge(error)[0] is not StoreTrouble.NOT_IMPLEMENTED:
+                        raise
+                self.writes_conditionally = False
+                await self._require_new(name)
+            await self._put(name, content, "overwrite")
 
     async def put_file(self, name: str, path: Path) -> None:
         async with self._failures(f"write {require_name(name)}"):
-            if await self._is_there(name):
-                raise AlreadyThere(
-                    f"{name} already exists in {self.url}.",
-                    why="Existing backups are never overwritten.",
-                )
+            await self._require_new(name)
             try:
-                await self._upload(self._store, name, path, PART_BYTES, PARTS_AT_ONCE)
-            except (self._obstore.exceptions.BaseError, OSError) as error:
-                if judge(error)[0] is not S3Trouble.TOO_SLOW:
+                await self._upload(ONE_REQUEST_WITHIN, name, path, PART_BYTES, PARTS_AT_ONCE)
+            except self._errors as error:
+                if judge(error)[0] is not StoreTrouble.TOO_SLOW:
                     raise
                 # This also fails if the store has stopped answering, which ends the upload.
                 if not await self._is_there(name):
-                    slow = self._connect(SLOW_PART_WITHIN)
-                    await self._upload(slow, name, path, SLOW_PART_BYTES, 1)
-
-    async def _upload(self, store: Any, name: str, path: Path, part: int, at_once: int) -> None:
-        await self._obstore.put_async(
-            store, name, path, chunk_size=part, max_concurrency=at_once, use_multipart=True
-        )
+                    await self._upload(SLOW_PART_WITHIN, name, path, SLOW_PART_BYTES, 1)
 
     async def replace(self, name: str, content: bytes) -> None:
         async with self._failures(f"write {require_name(name)}"):
-            await self._obstore.put_async(self._store, name, content)
+            await self._put(name, content, "overwrite")
+
+    async def _require_new(self, name: str) -> None:
+        if await self._is_there(name):
+            raise AlreadyThere(
+                f"{name} already exists in {self.url}.",
+                why="Existing backups are never overwritten.",
+            )
+
+    async def _put(self, name: str, content: bytes, mode: str) -> None:
+        await self._write(lambda: self._obstore.put_async(self._store, name, content, mode=mode))
+
+    async def _upload(
+        self, limit: timedelta, name: str, path: Path, part: int, at_once: int
+    ) -> None:
+        how = {"chunk_size": part, "max_concurrency": at_once, "use_multipart": True}
+        await self._write(lambda: self._obstore.put_async(self._connect(limit), name, path, **how))
+
+    async def _write(self, attempt: Callable[[], Awaitable[object]]) -> None:
+        had_checksums = self._sends_checksums
+        try:
+            await attempt()
+        except self._errors as error:
+            if had_checksums or judge(error)[0] is not StoreTrouble.NEEDS_CHECKSUM:
+                raise
+            self._sends_checksums = self.provider is AMAZON
+            await attempt()
 
     async def get(self, name: str) -> AsyncIterator[bytes]:
         """Lasts as long as bytes arrive, and continues after a broken or silent connection."""
@@ -150,7 +193,7 @@ class ObjectStore:
                     download.problem = "The store ended the answer too early."
                 except TimeoutError:
                     download.problem = "The store sent nothing."
-                except (self._obstore.exceptions.BaseError, OSError) as error:
+                except self._errors as error:
                     trouble, download.problem = judge(error)
                     if download.size is None or trouble not in PASSING:
                         raise
@@ -205,9 +248,58 @@ class ObjectStore:
             await self._obstore.head_async(self._store, name)
             await self._obstore.delete_async(self._store, name)
 
+    async def protection(self, name: str) -> Protection:
+        """Google and Azure do not say it in advance, but refuse the deletion."""
+        if self.provider is not AMAZON:
+            return Protection()
+        from etcdpilot.backups.object_lock import lock_of
+
+        async with self._failures(f"read {require_name(name)}"):
+            if (await self._obstore.head_async(self._store, name))["version"] in (None, "null"):
+                return Protection()  # Object Lock needs versions
+            signed = await self._obstore.sign_async(self._store, "HEAD", name, timedelta(minutes=5))
+            lock = await asyncio.to_thread(lock_of, signed, self._authorities, datetime.now(UTC))
+        return Protection(lock, keeps_versions=True)
+
     async def require_usable(self) -> None:
         async with self._failures("list the files"):
-            await self._look()
+            await self._look(self._store)
+
+    async def require_credentials(self) -> None:
+        """SpecError if there are no keys, and no role gives any."""
+        source = self.access.source
+        if source is CredentialSource.NONE:
+            raise self._no_credentials(self.access.lacking)
+        if source is not CredentialSource.KEYS and not self._has_credentials:
+            if reason := await self._why_no_role():
+                raise self._no_credentials(self._role_failed(reason))
+            self._has_credentials = True
+
+    async def _why_no_role(self) -> str:
+        is_named = self.access.source is CredentialSource.NAMED_ROLE
+        limit = NAMED_ROLE_WITHIN if is_named else MACHINE_ROLE_WITHIN
+        try:
+            if self.provider is AMAZON:  # signing needs credentials, but not the store
+                async with asyncio.timeout(limit.total_seconds()):
+                    await self._obstore.sign_async(self._store, "HEAD", "any", limit)
+            else:
+                await self._look(self._connect(limit, retries=0))
+        except TimeoutError:
+            return f"no answer within {limit.total_seconds():.0f} s."
+        except self._errors as error:
+            trouble, reason = judge(error)
+            return reason if self.provider is AMAZON or trouble is StoreTrouble.NO_TOKEN else ""
+        return ""
+
+    def _role_failed(self, reason: str) -> str:
+        if self.access.source is CredentialSource.MACHINE_ROLE:
+            return f"No keys are set, and the metadata service gives this machine no role: {reason}"
+        return f"The role or account that the environment names gives no token: {reason}"
+
+    def _no_credentials(self, why: str) -> SpecError:
+        return SpecError(
+            f"There are no credentials for {self.url}.", why=why, remedy=self.provider.how_to_log_in
+        )
 
     async def _is_there(self, name: str) -> bool:
         try:
@@ -216,98 +308,112 @@ class ObjectStore:
             return False
         return True
 
-    def _connect(self, limit: timedelta) -> Any:
+    @cached_property
+    def _authorities(self) -> bytes | None:
+        file = self._options.ca_file or self.access.ca_file
+        return read_pem(file) if file else None
+
+    def _connect(self, limit: timedelta, retries: int = RETRIES) -> Any:
         """`limit`: for each request. One that breaks is repeated, one that reaches it is not."""
+        key = (limit, retries, self._sends_checksums)
+        if key not in self._connections:
+            self._connections[key] = self._new_connection(limit, retries)
+        return self._connections[key]
+
+    def _new_connection(self, limit: timedelta, retries: int) -> Any:
+        client: dict[str, Any] = {"connect_timeout": CONNECT_WITHIN, "timeout": limit}
+        if self.access.endpoint.lower().startswith("http://"):
+            client["allow_http"] = True
+        if self._authorities:
+            client["root_certificate"] = self._authorities
+        checksums = {"checksum_algorithm": "SHA256"} if self._sends_checksums else {}
+        _require_web_address(self.access.endpoint, self.url)
         try:
-            return self._obstore.store.S3Store(
+            return getattr(self._obstore.store, self.provider.store_class)(
                 self.bucket,
                 prefix=self.prefix or None,
-                config=_config(self._options),
-                client_options=_client_options(self._options, limit),
-                retry_config={"max_retries": RETRIES, "retry_timeout": limit},
+                config=self.access.config | checksums,
+                client_options=client,
+                retry_config={"max_retries": retries, "retry_timeout": limit},
+                **self.access.arguments,
             )
-        except (self._obstore.exceptions.BaseError, OSError, ValueError) as error:
+        except (*self._errors, ValueError) as error:
             raise SpecError(
                 f"The object store {self.url} cannot be used.", why=_first_line(error)
             ) from None
 
     @asynccontextmanager
     async def _failures(self, doing: str) -> AsyncIterator[None]:
+        await self.require_credentials()
         try:
             yield
-        except (self._obstore.exceptions.BaseError, OSError) as error:
+        except self._errors as error:
             trouble, reason = judge(error)
-            if trouble is S3Trouble.REFUSED and await self._has_no_bucket():
-                trouble = S3Trouble.NO_BUCKET
+            if trouble is StoreTrouble.REFUSED and await self._has_no_bucket():
+                trouble = StoreTrouble.NO_BUCKET
             raise self._failure(f"Could not {doing} in {self.url}.", trouble, reason) from None
 
     async def _has_no_bucket(self) -> bool:
         """Some servers deny access when the bucket does not exist."""
         try:
-            await self._look()
-        except self._obstore.exceptions.BaseError as error:
-            return judge(error)[0] is S3Trouble.NO_BUCKET
+            await self._look(self._store)
+        except self._errors as error:
+            return judge(error)[0] is StoreTrouble.NO_BUCKET
         return False
 
-    async def _look(self) -> None:
-        async for _ in self._obstore.list(self._store, chunk_size=1):
+    async def _look(self, store: Any) -> None:
+        async for _ in self._obstore.list(store, chunk_size=1):
             break
 
-    def _failure(self, what: str, trouble: S3Trouble, reason: str) -> EtcdpilotError:
+    def _failure(self, what: str, trouble: StoreTrouble, reason: str) -> EtcdpilotError:
+        bucket, remedy = f"{self.provider.bucket_word} {self.bucket}", REACHABLE
         match trouble:
-            case S3Trouble.TAKEN:
-                return AlreadyThere(
-                    what,
-                    why="The name is already used, and existing backups are never overwritten.",
-                )
-            case S3Trouble.REFUSED:
-                return StoreFailed(
-                    self.url, what, why=f"The store denies access: {reason}", remedy=CREDENTIALS
-                )
-            case S3Trouble.NO_BUCKET:
-                remedy = f"Create the bucket {self.bucket}, or correct its name. etcdpilot does not create buckets."
-                return NoBucket(
-                    self.url, what, why=f"The bucket {self.bucket} does not exist.", remedy=remedy
-                )
-            case S3Trouble.NOT_THERE:
+            case StoreTrouble.TAKEN:
+                why = "The name is already used, and existing backups are never overwritten."
+                return AlreadyThere(what, why=why)
+            case StoreTrouble.NO_TOKEN:
+                return self._no_credentials(self._role_failed(reason))
+            case StoreTrouble.NO_BUCKET:
+                remedy = f"Create the {bucket}, or correct its name. etcdpilot does not create one."
+                return NoBucket(self.url, what, why=f"The {bucket} does not exist.", remedy=remedy)
+            case StoreTrouble.NOT_THERE:
                 return NotThere(self.url, what, why="The file does not exist.")
-            case S3Trouble.CHANGED:
-                why = "The file was replaced while it was read."
-                return StoreFailed(self.url, what, why=why, remedy="Run this again.")
-            case S3Trouble.TOO_SLOW:
-                why = f"The store does not answer, or the transfer has stalled: {reason}"
-                return StoreFailed(self.url, what, why=why, remedy=REACHABLE)
-            case S3Trouble.OTHER:
-                return StoreFailed(self.url, what, why=reason, remedy=REACHABLE)
+            case StoreTrouble.LOCKED:
+                return FileLocked(self.url, what, why=f"The store protects the file: {reason}")
+            case StoreTrouble.REFUSED:
+                has_keys = self.access.source is CredentialSource.KEYS
+                reason = f"The store denies access: {reason}"
+                remedy = f"{KEYS if has_keys else ROLE} {PERMISSIONS} the {bucket}."
+            case StoreTrouble.OTHER_REGION:
+                reason, remedy = f"The {bucket} is in another region: {reason}", REGION
+            case StoreTrouble.CHANGED:
+                reason, remedy = "The file was replaced while it was read.", "Run this again."
+            case StoreTrouble.TOO_SLOW:
+                reason = f"The store does not answer, or the transfer has stalled: {reason}"
+            case StoreTrouble.NEEDS_CHECKSUM | StoreTrouble.NOT_IMPLEMENTED:
+                reason, remedy = f"The store does not accept the request: {reason}", ""
+            case StoreTrouble.OTHER:
+                pass
             case _:
                 assert_never(trouble)
+        return StoreFailed(self.url, what, why=reason, remedy=remedy)
 
 
-CREDENTIALS = (
-    "Check the access key and its secret. They need permission to read, write and list this bucket."
-)
+KEYS = "Check the access key and its secret. They need"
+ROLE = "No keys are set, so a role was used. It needs"
+PERMISSIONS = "permission to list, read, write and delete files in"
+REGION = "Set `region` beside `store` in the cluster file, or set AWS_REGION."
 CONNECTION = "Check the store and the connection to it, then run this again."
 REACHABLE = "Run this again when the store answers. Incomplete files do not count as backups."
 
 
-def _config(options: ObjectStoreOptions) -> dict[str, str]:
-    given = {
-        "endpoint": options.endpoint,
-        "region": options.region,
-        "access_key_id": options.access_key_id,
-        "secret_access_key": options.secret_access_key,
-        "session_token": options.session_token,
-    }
-    return {name: value for name, value in given.items() if value}
-
-
-def _client_options(options: ObjectStoreOptions, limit: timedelta) -> dict[str, Any]:
-    client: dict[str, Any] = {"connect_timeout": CONNECT_WITHIN, "timeout": limit}
-    if options.endpoint.startswith("http://"):
-        client["allow_http"] = True
-    if options.ca_file:
-        client["root_certificate"] = read_pem(options.ca_file)
-    return client
+def _require_web_address(endpoint: str, url: str) -> None:
+    scheme, _, rest = endpoint.partition("://")
+    if endpoint and (scheme.lower() not in ("http", "https") or not rest or " " in rest):
+        raise SpecError(
+            f"The endpoint of {url} is not a web address: {endpoint.rpartition('@')[2]!r}.",
+            remedy="Write it as https://HOST:PORT, in the cluster file or in the variable that sets it.",
+        )
 
 
 def _obstore() -> Any:
@@ -322,73 +428,3 @@ def _obstore() -> Any:
 
 def _first_line(error: Exception) -> str:
     return str(error).partition("\n")[0].strip()
-
-
-class S3Trouble(Enum):
-    """Why a request failed. obstore's classes do not tell enough (a denied listing is a
-    GenericError), so the code in S3's answer decides."""
-
-    REFUSED = "refused"
-    NO_BUCKET = "no bucket"
-    NOT_THERE = "not there"
-    TAKEN = "taken"
-    CHANGED = "changed"
-    TOO_SLOW = "too slow"
-    OTHER = "other"  # mostly: no connection
-
-
-PASSING = (S3Trouble.TOO_SLOW, S3Trouble.OTHER)
-TIMED_OUT = re.compile(r"\bTimedOut\b|\bkind: Timeout\b|<Code>RequestTimeout</Code>")
-
-CODE = re.compile(r"<Code>(\w+)</Code>")
-MESSAGE = re.compile(r"<Message>([^<]+)</Message>")
-SYSTEM = re.compile(r'message: "([^"]+)"')  # from the operating system
-STATUS = re.compile(r"non-2xx status code: (\d{3}[^:]*)")
-TRIES = re.compile(r"after (\d+) retries")
-
-
-def judge(error: Exception) -> tuple[S3Trouble, str]:
-    """The kind of failure, and a sentence with the reason."""
-    text = str(error)
-    code = _first(CODE, text)
-    kind = _kind(type(error).__name__, code)
-    if kind is S3Trouble.OTHER and TIMED_OUT.search(text):
-        return S3Trouble.TOO_SLOW, "a request timed out."
-    return kind, _reason(text)
-
-
-def _kind(name: str, code: str) -> S3Trouble:
-    match name, code:
-        case _, "NoSuchBucket":
-            return S3Trouble.NO_BUCKET
-        case (("PermissionDeniedError" | "UnauthenticatedError"), _):
-            return S3Trouble.REFUSED
-        case _, (
-            "AccessDenied"
-            | "SignatureDoesNotMatch"
-            | "InvalidAccessKeyId"
-            | "ExpiredToken"
-            | "InvalidToken"
-        ):
-            return S3Trouble.REFUSED
-        case "PreconditionError", _:
-            return S3Trouble.CHANGED
-        case "AlreadyExistsError", _:
-            return S3Trouble.TAKEN
-        case (("NotFoundError" | "FileNotFoundError"), _):
-            return S3Trouble.NOT_THERE
-        case _:
-            return S3Trouble.OTHER
-
-
-def _reason(text: str) -> str:
-    reason = _first(MESSAGE, text) or _first(SYSTEM, text) or _first(STATUS, text)
-    if not reason:
-        reason = text.partition("\n")[0].rpartition(" - ")[2].strip()
-    tries = _first(TRIES, text)
-    return f"{reason.rstrip('.')} (after {tries} retries)." if tries else f"{reason.rstrip('.')}."
-
-
-def _first(pattern: re.Pattern[str], text: str) -> str:
-    found = pattern.search(text)
-    return " ".join(found.group(1).split()) if found else ""

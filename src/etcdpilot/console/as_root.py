@@ -42,7 +42,8 @@ def own_call() -> list[str]:
 
 def with_sudo() -> list[str]:
     """sudo drops most variables. It keeps those that are named."""
-    from etcdpilot.workflows.timers.scheduling import CREDENTIALS, SETTINGS
+    from etcdpilot.workflows.timers.scheduling import SETTINGS
+    from etcdpilot.workflows.timers.store_access import STORE_VARIABLES
 
-    names = [name for name in (*CHOICE, *SETTINGS, *CREDENTIALS) if os.environ.get(name)]
+    names = [name for name in (*CHOICE, *SETTINGS, *STORE_VARIABLES) if os.environ.get(name)]
     return ["sudo", f"--preserve-env={','.join(names)}"] if names else ["sudo"]

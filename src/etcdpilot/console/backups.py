@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from etcdpilot.backups.saving import Saved
     from etcdpilot.libs.prefixes import PrefixSize
     from etcdpilot.libs.snapshot.bbolt import BoltFile
-    from etcdpilot.planning.commands.retention import Kept
+    from etcdpilot.workflows.backups import Pruned
 
 SIGNS = {
     ChangeKind.ADDED: "+",
@@ -379,26 +379,37 @@ def _sizes_of(change: KeyChange) -> str:
     return f"    {size(only.size)}    rev {only.mod_revision}" if only else ""
 
 
-def pruned_text(kept: Sequence[Kept], gone: Sequence[Manifest], *, done: bool) -> str:
+ONLY_HIDDEN = (
+    "This bucket keeps versions, so a deletion only hides a backup. To free the space, give the bucket a lifecycle "
+    "rule that expires noncurrent versions."
+)
+
+
+def pruned_text(pruned: Pruned, *, done: bool) -> str:
     lines = [
         f"  keep  {clean(each.manifest.name)}    {', '.join(each.reasons)}"
-        for each in reversed(kept)
+        for each in reversed(pruned.kept)
     ]
-    word = "deleted" if done else "delete"
-    lines += [f"  {word}  {clean(manifest.name)}" for manifest in gone]
-    if not gone:
+    lines += gone_lines(pruned, "deleted" if done else "delete")
+    if not pruned.gone:
         lines.append("No old backups to delete.")
     elif not done:
         lines.append("Nothing was deleted. To delete them, add --yes.")
     return "\n".join(lines)
 
 
-def pruned_document(
-    kept: Sequence[Kept], gone: Sequence[Manifest], *, done: bool
-) -> dict[str, Any]:
+def gone_lines(pruned: Pruned, word: str) -> list[str]:
+    lines = [f"  {word}  {clean(manifest.name)}" for manifest in pruned.gone]
+    return [*lines, f"! {ONLY_HIDDEN}"] if pruned.only_hidden else lines
+
+
+def pruned_document(pruned: Pruned, *, done: bool) -> dict[str, Any]:
     return {
-        "kept": [{"name": each.manifest.name, "reasons": list(each.reasons)} for each in kept],
-        "gone": [manifest.name for manifest in gone],
+        "kept": [
+            {"name": each.manifest.name, "reasons": list(each.reasons)} for each in pruned.kept
+        ],
+        "gone": [manifest.name for manifest in pruned.gone],
+        "only_hidden": pruned.only_hidden,
         "done": done,
     }
 

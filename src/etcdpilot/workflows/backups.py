@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.snapshot.values import RetentionPolicy
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE
@@ -32,9 +33,8 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.recovering import Drilled
     from etcdpilot.workflows.selected import SelectedCluster
 
-    pass
-
 LOCAL_STORE = "backups"  # below the state directory
+IN_USE = "in use"
 TEMPORARY = "drill"  # the folder and the name of the cluster in which a backup is tested
 
 
@@ -120,6 +120,15 @@ async def v2_left_out_of(chosen: SelectedCluster) -> tuple[str, ...]:
         return await v2_left_out(context)
 
 
+@dataclass(frozen=True, slots=True)
+class Pruned:
+    """`only_hidden`: the store keeps the deleted files as old versions."""
+
+    kept: tuple[Kept, ...]
+    gone: tuple[Manifest, ...]
+    only_hidden: bool = False
+
+
 async def prune(
     store: SnapshotStore,
     cluster: str,
@@ -128,35 +137,48 @@ async def prune(
     *,
     delete: bool,
     every: bool = False,
-) -> tuple[tuple[Kept, ...], tuple[Manifest, ...]]:
+) -> Pruned:
     """The backups that the policy keeps, and the others, which are deleted if `delete`. It applies
-    only to those that a schedule has taken, unless `every`. Those stay that a command reads, or an
-    interrupted restore needs."""
-    from etcdpilot.backups.catalogue import discard_backup, finish_deletions
+    only to those that a schedule has taken, unless `every`. Those stay that a command reads, that
+    an interrupted restore needs, or that the store has locked."""
+    from etcdpilot.backups.catalogue import finish_deletions
     from etcdpilot.backups.checking import backups
-    from etcdpilot.backups.interface import InUse
     from etcdpilot.planning.commands.retention import Kept, expendable, kept
     from etcdpilot.state.restores import unfinished
 
     stored, now = await backups(store, cluster), datetime.now(UTC)
-    gone = expendable(stored.backups, policy, now, every=every)
     restore = unfinished(StateFolder(root))
-    in_use = [
-        each for each in gone if restore and not restore.started and restore.is_of(each.sha256)
-    ]
+    staying, gone, only_hidden = list(kept(stored.backups, policy, now, every=every)), [], False
     if delete:
         await finish_deletions(store, stored)
-        for manifest in (each for each in gone if each not in in_use):
-            try:
-                await discard_backup(store, manifest.name)
-                forget_backup(StateFolder(root), manifest.name)
-            except InUse:
-                in_use.append(manifest)
-    staying = (
-        *kept(stored.backups, policy, now, every=every),
-        *(Kept(each, ("in use",)) for each in in_use),
-    )
-    return staying, tuple(each for each in gone if each not in in_use)
+    for manifest in expendable(stored.backups, policy, now, every=every):
+        protection = await store.protection(manifest.snapshot_name)
+        is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
+        reason = IN_USE if is_needed else protection.lock
+        if delete and not reason:
+            reason = await discard(store, manifest, root)
+        if reason:
+            staying.append(Kept(manifest, (reason,)))
+        else:
+            gone.append(manifest)
+            only_hidden |= protection.keeps_versions
+    staying.sort(key=lambda each: each.manifest.taken_at, reverse=True)
+    return Pruned(tuple(staying), tuple(gone), only_hidden)
+
+
+async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
+    """Returns why the backup stays; empty if it was deleted."""
+    from etcdpilot.backups.catalogue import discard_backup
+    from etcdpilot.backups.interface import FileLocked, InUse
+
+    try:
+        await discard_backup(store, manifest.name)
+    except InUse:
+        return IN_USE
+    except FileLocked:
+        return "locked by the store"
+    forget_backup(StateFolder(root), manifest.name)
+    return ""
 
 
 async def restore_as_test(
@@ -225,7 +247,7 @@ async def prune_store(
     policy: RetentionPolicy | None = None,
     *,
     delete: bool = True,
-) -> tuple[tuple[Kept, ...], tuple[Manifest, ...]]:
+) -> Pruned:
     """Without a `policy`, that of the cluster file applies, and only to backups that a schedule has
     taken. Raises SpecError if there is none."""
     settings = chosen.wanted.backup

@@ -1,4 +1,4 @@
-"""Backup stores for tests: a directory, and a bucket of a real S3 server."""
+"""Backup stores for tests: a directory, a real S3 server, and mocks of Google and Azure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ import pytest
 
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore
-from tests.local.backup_stores.saving import BIG, needs_s3
+from tests.local.backup_stores.saving import BIG, needs_s3, store_on
+from tests.local.cloud_mocks import cloud_mock
 from tests.local.s3_server import S3Server, s3_server
 
 
@@ -21,12 +22,15 @@ def s3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Server]:
         yield server
 
 
-@pytest.fixture(params=["directory", pytest.param("s3", marks=needs_s3)])
-def store(request: pytest.FixtureRequest, tmp_path: Path) -> SnapshotStore:
+@pytest.fixture(params=["directory", pytest.param("s3", marks=needs_s3), "gs", "az"])
+def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[SnapshotStore]:
     if request.param == "directory":
-        return DirectoryStore(tmp_path / "store")
-    server: S3Server = request.getfixturevalue("s3")
-    return server.store("backups", tmp_path.name)
+        yield DirectoryStore(tmp_path / "store")
+    elif request.param == "s3":
+        yield request.getfixturevalue("s3").store("backups", tmp_path.name)
+    else:
+        with cloud_mock(request.param) as mock:
+            yield store_on(mock, tmp_path)
 
 
 @pytest.fixture

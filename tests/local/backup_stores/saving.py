@@ -11,7 +11,9 @@ import pytest
 
 from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.opening import open_store
 from etcdpilot.libs.snapshot.values import Manifest
+from tests.local.cloud_mocks import CloudMock
 from tests.local.s3_server import weed
 from tests.unit.test_snapshot_values import MANIFEST, TAKEN
 
@@ -28,6 +30,13 @@ def manifest_of(content: bytes, second: int = 0) -> Manifest:
     return replace(
         MANIFEST, size=len(content), sha256=hashlib.sha256(content).hexdigest(), taken_at=taken
     )
+
+
+def store_on(mock: CloudMock, folder: Path, url: str = "") -> SnapshotStore:
+    file = folder / f"credentials-{mock.scheme}"
+    file.touch(0o600)
+    file.write_text(mock.credentials)
+    return open_store(url or mock.url, {"endpoint": mock.endpoint, "credentials-file": str(file)})
 
 
 async def save(store: SnapshotStore, content: bytes, folder: Path, second: int = 0) -> bool:

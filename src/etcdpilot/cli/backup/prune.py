@@ -71,8 +71,8 @@ def prune(
     where = find_where(call.file, call.state, url)
     numbers = (last, hourly, daily, weekly, monthly)
     policy = RetentionPolicy(*numbers) if any(numbers) else None
-    kept, gone = asyncio.run(prune_store(where.chosen, where.store, policy, delete=call.yes))
+    pruned = asyncio.run(prune_store(where.chosen, where.store, policy, delete=call.yes))
     if call.wants_json:
-        click.echo(documents.dump(views.pruned_document(kept, gone, done=call.yes)))
+        click.echo(documents.dump(views.pruned_document(pruned, done=call.yes)))
     else:
-        say(views.pruned_text(kept, gone, done=call.yes))
+        say(views.pruned_text(pruned, done=call.yes))

@@ -14,7 +14,6 @@ from etcdpilot.console.backup_stores import find_where, with_target
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.selected import SelectedCluster
@@ -69,12 +68,10 @@ def save(
         settings = where.chosen.wanted.backup
         if settings is None or settings.keep is None:
             return
-        _, gone = asyncio.run(prune_store(where.chosen, where.store))
+        pruned = asyncio.run(prune_store(where.chosen, where.store))
         if not call.wants_json:
-            click.echo(
-                "\n".join(f"  deleted  {clean(manifest.name)}" for manifest in gone)
-                or "  no old backups to delete"
-            )
+            lines = views.gone_lines(pruned, "deleted")
+            click.echo("\n".join(lines) or "  no old backups to delete")
 
 
 def store_for(

@@ -15,6 +15,7 @@ from etcdpilot.state.schedules import is_installed, note_cron_line, timer_name, 
 from etcdpilot.workflows.backup_schedule import edit_file, end_schedule_in
 from etcdpilot.workflows.timers import scheduling
 from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root
+from etcdpilot.workflows.timers.store_access import require_store_credentials
 
 if TYPE_CHECKING:
     from etcdpilot.rendering.schedule import Job
@@ -39,8 +40,10 @@ async def try_out(chosen: SelectedCluster, job: Job) -> str:
     HostFailed if one fails. Call it without the lock: it creates directories for that user."""
     if job.user == "root":
         require_files_of_root(chosen, job.writer)
+    await require_store_credentials(chosen.wanted, chosen.state)
     scheduling.make_writable(job)
-    return await scheduling.try_in_unit(*scheduling.with_environment(job, os.environ), "--check")
+    job, variables = scheduling.with_environment(job, os.environ, chosen.wanted)
+    return await scheduling.try_in_unit(job, variables, "--check")
 
 
 async def install_timer(
@@ -49,7 +52,8 @@ async def install_timer(
     """With `cron`, the line is only recorded: `status` repeats it until it has started a run. The
     timer of `upkeep install` takes backups too, so it replaces that of `backup schedule`."""
     backups, upkeep = timer_name(job.cluster), upkeep_timer(job.cluster)
-    line = cron_text(job) if cron else ""
+    line = cron_text(chosen, job) if cron else ""
+    await require_store_credentials(chosen.wanted, chosen.state)
     with locked(StateFolder(chosen.state), job.writer, SystemClock().now()) as state:
         edited = edit is not None and await edit_file(chosen.file, state, edit)
         if cron:
@@ -59,7 +63,8 @@ async def install_timer(
             return TimerChange(edited, covered_by=upkeep)
         if not job.user:
             require_files_of_root(chosen, job.writer)
-        installed = await scheduling.install(*scheduling.with_environment(job, os.environ))
+        job, variables = scheduling.with_environment(job, os.environ, chosen.wanted)
+        installed = await scheduling.install(job, variables)
         replaces = job.unit == upkeep and is_installed(backups)
         removed = await scheduling.remove(backups) if replaces else ()
         return TimerChange(edited, installed=installed, removed=removed)

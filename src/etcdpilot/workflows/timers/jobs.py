@@ -20,6 +20,7 @@ from etcdpilot.state.schedules import (
 from etcdpilot.workflows.backup_schedule import require_schedule
 from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.timers import scheduling
+from etcdpilot.workflows.timers.store_access import is_secret, store_variables
 
 
 def require_password_file(chosen: SelectedCluster) -> None:
@@ -32,31 +33,18 @@ def require_password_file(chosen: SelectedCluster) -> None:
         )
 
 
-def needs_credentials(chosen: SelectedCluster) -> bool:
-    """Whether the timer needs credentials that are now in the environment. Raises SpecError if they
-    are missing."""
-    settings = chosen.wanted.backup
-    if (
-        settings is None
-        or not settings.store.startswith("s3://")
-        or "credentials-file" in dict(settings.options)
-    ):
-        return False
-    if "AWS_SECRET_ACCESS_KEY" not in scheduling.credentials(os.environ):
-        raise SpecError(
-            f"There are no credentials for {settings.store}.",
-            remedy="Put them into a file with mode 0600 and name it in the cluster file as `backup: {credentials-file: …}`, or "
-            "export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for this command.",
-        )
-    return True
-
-
-def cron_text(job: Job) -> str:
-    if job.environment_file:
+def cron_text(chosen: SelectedCluster, job: Job) -> str:
+    """With the settings of the store that are in the environment now."""
+    variables = store_variables(chosen.wanted, os.environ)
+    if secret := next((name for name in variables if is_secret(name)), ""):
         raise SpecError(
             "A line for cron cannot carry credentials.",
+            why=f"{secret} is set here, and cron would not have it.",
             remedy="Put them into a file with mode 0600 and name it in the cluster file as `backup: {credentials-file: …}`.",
         )
+    if variables:
+        settings = (f"{name}={value}" for name, value in variables.items())
+        job = replace(job, command=("env", *settings, *job.command))
     try:
         return cron_line(job, zlib.crc32(job.unit.encode()) % 60)
     except ValueError as error:
@@ -130,17 +118,14 @@ def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
 
 
 def job_for(chosen: SelectedCluster, unit: str, words: tuple[str, ...], schedule: str) -> Job:
-    """Secrets go into a file that only root can read."""
     require_schedule(schedule)
     schedule = plain_schedule(schedule)
     require_password_file(chosen)
     file, state = str(chosen.file.absolute()), str(chosen.state.absolute())
-    secrets = str(scheduling.SECRETS / f"{unit}.env")
     return Job(
         unit=unit,
         cluster=chosen.wanted.name,
         command=(scheduling.own_command(), "-f", file, "--state", state, *words, "--scheduled"),
         schedule=schedule,
         user=scheduling.owner_of(chosen.state),
-        environment_file=secrets if needs_credentials(chosen) else "",
     )

@@ -21,17 +21,17 @@ from etcdpilot.files.sudo import existing_part
 from etcdpilot.files.writing import find_owner, write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.releases.local_binaries import programs_on_path
 from etcdpilot.rendering.env_file import env_quoted
 from etcdpilot.rendering.schedule import Job, service_text, timer_text
 from etcdpilot.state.schedules import BOOTED
+from etcdpilot.workflows.timers.store_access import store_variables
 
 HERE = "this machine"
 UNITS = Path("/etc/systemd/system")
 SECRETS = Path("/etc/etcdpilot")
 RUNTIME, RUNTIME_UNITS = Path("/run/etcdpilot"), Path("/run/systemd/system")
-# Variables for obstore, and for the paths of the state directory and the store.
-CREDENTIALS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
 SECONDS = 30
 CHECK_SECONDS = 180
 # What a user may have set for etcdpilot, and a timer does not get from this environment.
@@ -87,18 +87,14 @@ def owner_of(state: Path) -> str:
         return str(number)
 
 
-def credentials(environment: Mapping[str, str]) -> dict[str, str]:
-    """Credentials for an object store, which the timer does not get from this environment."""
-    return {name: environment[name] for name in CREDENTIALS if environment.get(name)}
-
-
-def with_environment(job: Job, environment: Mapping[str, str]) -> tuple[Job, dict[str, str]]:
+def with_environment(
+    job: Job, environment: Mapping[str, str], wanted: ClusterSpec
+) -> tuple[Job, dict[str, str]]:
     """The job, and the variables that its service needs. They go into a file that only root can
-    read, because the address of a proxy or an archive may contain a password."""
+    read, because they may contain keys, or the password of a proxy or an archive."""
     secrets = {name: environment[name] for name in SETTINGS if environment.get(name)}
-    if job.environment_file:
-        secrets |= credentials(environment)
-    elif secrets:
+    secrets |= store_variables(wanted, environment)
+    if secrets:
         job = replace(job, environment_file=str(SECRETS / f"{job.unit}.env"))
     return job, secrets
 

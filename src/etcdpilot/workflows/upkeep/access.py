@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
@@ -60,12 +61,14 @@ async def plan(context: ClusterContext) -> None:
 
 
 async def write_to_store(cluster: MaintainedCluster) -> None:
+    from etcdpilot.backups.interface import FileLocked
     from etcdpilot.workflows.backups import store_of
 
     store = store_of(cluster.wanted, cluster.root)
     name = f"{cluster.wanted.name}/write-test-{secrets.token_hex(8)}"
     await store.put(name, b"etcdpilot deletes this file at once\n")
-    await store.delete(name)
+    with suppress(FileLocked):  # it is small, and not taken for a backup
+        await store.delete(name)
 
 
 async def read_keys(cluster: MaintainedCluster) -> None:

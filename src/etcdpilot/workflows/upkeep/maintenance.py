@@ -7,6 +7,7 @@ that fails does not keep the others from running.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
@@ -135,8 +136,8 @@ async def back_up(cluster: MaintainedCluster) -> TaskResult:
         f"{saved.manifest.name} from {saved.manifest.member}, {saved.manifest.keys} keys, verified"
     )
     if wanted.backup is not None and wanted.backup.keep is not None:
-        _, gone = await prune(store, wanted.name, wanted.backup.keep, cluster.root, delete=True)
-        text += f"; {len(gone)} old ones deleted" if gone else ""
+        pruned = await prune(store, wanted.name, wanted.backup.keep, cluster.root, delete=True)
+        text += f"; {len(pruned.gone)} old ones deleted" if pruned.gone else ""
     return done(Task.BACKUP, ". ".join((text, *saved.warnings)))
 
 
@@ -168,6 +169,7 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     """The newest one, into a temporary cluster on this machine."""
     from etcdpilot.backups.catalogue import mark_proved
     from etcdpilot.backups.checking import snapshot_named
+    from etcdpilot.backups.interface import FileLocked
     from etcdpilot.workflows.backups import restore_as_test, store_of
 
     store = store_of(cluster.wanted, cluster.root)
@@ -176,7 +178,8 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
         assert manifest is not None
         found = await restore_as_test(backup.path, manifest.name, manifest, place)
         if found.holds:
-            await mark_proved(store, manifest.proved(now()))
+            with suppress(FileLocked):
+                await mark_proved(store, manifest.proved(now()))
             text = f"{manifest.name} was restored in {found.seconds:.1f} s, with all its keys"
             return done(Task.TEST_RESTORE, text)
     what = f"The backup {manifest.name} was restored in a test, but the restored data differs from the snapshot."

@@ -1,0 +1,98 @@
+"""Why a request to an object store failed. obstore's classes do not tell enough (a denied listing
+is a GenericError), so the code in the store's answer decides."""
+
+from __future__ import annotations
+
+import re
+from enum import Enum
+
+
+class StoreTrouble(Enum):
+    REFUSED = "refused"
+    NO_TOKEN = "no token"  # the service that gives temporary credentials failed
+    NO_BUCKET = "no bucket"
+    OTHER_REGION = "other region"
+    NOT_THERE = "not there"
+    TAKEN = "taken"
+    CHANGED = "changed"
+    LOCKED = "locked"
+    NEEDS_CHECKSUM = "needs checksum"  # as buckets with Object Lock do
+    NOT_IMPLEMENTED = "not implemented"
+    TOO_SLOW = "too slow"
+    OTHER = "other"  # mostly: no connection
+
+
+PASSING = (StoreTrouble.TOO_SLOW, StoreTrouble.OTHER)
+
+BY_CODE = {
+    **dict.fromkeys(("NoSuchBucket", "ContainerNotFound"), StoreTrouble.NO_BUCKET),
+    **dict.fromkeys(
+        ("PermanentRedirect", "AuthorizationHeaderMalformed"), StoreTrouble.OTHER_REGION
+    ),
+    **dict.fromkeys(
+        (
+            *("RetentionPolicyNotMet", "ObjectUnderActiveHold"),
+            *("BlobImmutableDueToPolicy", "BlobImmutableDueToLegalHold"),
+        ),
+        StoreTrouble.LOCKED,
+    ),
+    **dict.fromkeys(
+        (
+            *("AccessDenied", "SignatureDoesNotMatch", "InvalidAccessKeyId", "ExpiredToken"),
+            *("InvalidToken", "AuthenticationRequired", "AuthenticationFailed"),
+            *("AuthorizationFailure", "AuthorizationPermissionMismatch"),
+        ),
+        StoreTrouble.REFUSED,
+    ),
+    "MissingContentMD5": StoreTrouble.NEEDS_CHECKSUM,
+    "NotImplemented": StoreTrouble.NOT_IMPLEMENTED,
+}
+BY_CLASS = {
+    "PermissionDeniedError": StoreTrouble.REFUSED,
+    "UnauthenticatedError": StoreTrouble.REFUSED,
+    "PreconditionError": StoreTrouble.CHANGED,
+    "AlreadyExistsError": StoreTrouble.TAKEN,
+    "NotFoundError": StoreTrouble.NOT_THERE,
+    "FileNotFoundError": StoreTrouble.NOT_THERE,
+}
+# Where neither has a name for it.
+BY_TEXT = (
+    (re.compile(r"\bTokenRequest\b|token request"), StoreTrouble.NO_TOKEN),
+    (re.compile(r"<Message>[^<]*Content-MD5[^<]* required"), StoreTrouble.NEEDS_CHECKSUM),
+    (re.compile(r"status code: 501\b"), StoreTrouble.NOT_IMPLEMENTED),
+    (re.compile(r"\bblob is immutable\b"), StoreTrouble.LOCKED),
+    (re.compile(r"code: 40[13]\b"), StoreTrouble.REFUSED),
+    (re.compile(r"\bBareRedirect\b|redirect without LOCATION"), StoreTrouble.OTHER_REGION),
+    (
+        re.compile(r"\bTimedOut\b|\bkind: Timeout\b|<Code>RequestTimeout</Code>"),
+        StoreTrouble.TOO_SLOW,
+    ),
+)
+
+CODE = re.compile(r"(?:<Code>|\(code: )(\w+)")
+MESSAGE = re.compile(r"<Message>([^<\n]+)")
+SYSTEM = re.compile(r'message: "([^"]+)"')  # from the operating system
+STATUS = re.compile(r"non-2xx status code: (\d{3}[^:]*)")
+TRIES = re.compile(r"after (\d+) retries")
+
+
+def judge(error: Exception) -> tuple[StoreTrouble, str]:
+    """The kind of failure, and a sentence with the reason."""
+    text = str(error)
+    by_text = (trouble for pattern, trouble in BY_TEXT if pattern.search(text))
+    kind = BY_CODE.get(_first(CODE, text)) or BY_CLASS.get(type(error).__name__)
+    kind = kind or next(by_text, StoreTrouble.OTHER)
+    return kind, "a request timed out." if kind is StoreTrouble.TOO_SLOW else _reason(text)
+
+
+def _reason(text: str) -> str:
+    reason = _first(MESSAGE, text) or _first(SYSTEM, text) or _first(STATUS, text)
+    if not reason:
+        reason = text.partition("\n")[0].rpartition(" - ")[2].strip()
+    tries = _first(TRIES, text)
+    return f"{reason.rstrip('.')} (after {tries} retries)." if tries else f"{reason.rstrip('.')}."
+
+
+def _first(pattern: re.Pattern[str], text: str) -> str:
+    found = pattern.search(text)
+    return " ".join(found.group(1).split()) if found else ""

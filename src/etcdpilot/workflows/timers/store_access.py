@@ -1,0 +1,37 @@
+"""What a timer needs from this environment to reach the backup stores."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from etcdpilot.backups.providers import PROVIDERS, provider_of
+from etcdpilot.model.spec.cluster import ClusterSpec
+
+STORE_VARIABLES = tuple(
+    name for each in PROVIDERS.values() for name in (*each.secrets, *each.settings)
+)
+
+
+def is_secret(name: str) -> bool:
+    return any(name in each.secrets for each in PROVIDERS.values())
+
+
+def store_variables(wanted: ClusterSpec, environment: Mapping[str, str]) -> dict[str, str]:
+    """Endpoint, region and role, and the keys unless they are in a file."""
+    names: list[str] = []
+    backup = wanted.backup
+    if backup is not None and (provider := provider_of(backup.store)):
+        names += () if "credentials-file" in dict(backup.options) else provider.secrets
+        names += provider.settings
+    return {name: environment[name] for name in names if environment.get(name)}
+
+
+async def require_store_credentials(wanted: ClusterSpec, root: Path) -> None:
+    """SpecError if there are no keys, and no role gives any."""
+    from etcdpilot.backups.object_store import ObjectStore
+    from etcdpilot.workflows.backups import store_of
+
+    store = store_of(wanted, root)
+    if isinstance(store, ObjectStore):
+        await store.require_credentials()
