@@ -241,6 +241,44 @@ OTHER_WAYS: list[tuple[Path, Any]] = [
     ),
 ]
 
+IN_PODS: dict[str, Any] = {
+    "name": "prod",
+    "etcd": {"version": "3.6.14"},
+    "members": "3",
+    "hosts": {
+        "kind": "kubernetes",
+        "kubernetes": {
+            "namespace": "etcd",
+            "context": "admin@prod",
+            "kubeconfig": "kube/config",
+            "image": "mirror.example:5000/etcd",
+            "tools-image": "mirror.example/etcdpilot:1",
+            "pull-policy": "Never",
+            "pull-secrets": ["mirror"],
+            "resources": {
+                "requests": {"cpu": "500m", "memory": "1Gi", "ephemeral-storage": "1G"},
+                "limits": {"cpu": "2", "memory": "2Gi", "ephemeral-storage": "2G"},
+            },
+            "storage": {"class": "fast", "size": "10Gi"},
+            "node-selector": {"example.com/disk": "ssd"},
+            "tolerations": [
+                {
+                    "key": "dedicated",
+                    "operator": "Equal",
+                    "value": "etcd",
+                    "effect": "NoExecute",
+                    "tolerationSeconds": "60",
+                }
+            ],
+            "one-per-node": "false",
+            "priority-class": "high",
+            "labels": {"team": "storage"},
+            "run-as": "1000",
+            "cluster-domain": "cluster.example",
+        },
+    },
+}
+
 # No field needs any of these values. They could break out of quotes, of a line or of a directory,
 # or hide something from the reader.
 HOSTILE = [
@@ -304,6 +342,7 @@ def samples() -> Iterator[dict[str, Any]]:
     yield SAMPLE
     for path, value in OTHER_WAYS:
         yield with_value(path, value)
+    yield IN_PODS
 
 
 def every_leaf() -> Iterator[tuple[dict[str, Any], Path]]:
@@ -372,6 +411,7 @@ def test_the_sample_file_uses_every_key() -> None:
     }
     per_member = {("members", part) for part in ("ssh", "paths", "service")}
     elsewhere = {("access",)}  # only for external clusters, whose files have no members
+    used.add(("hosts", "kubernetes", "annotations"))  # any text, which only reaches JSON
     missing = [
         key
         for key in keys_of(ClusterFile)
@@ -382,7 +422,7 @@ def test_the_sample_file_uses_every_key() -> None:
 
 def test_the_sample_file_is_valid() -> None:
     for sample in samples():
-        if "found" not in sample["etcd"]["source"]:
+        if "found" not in sample["etcd"].get("source", {}):
             assert_harmless(resolve(text_of(sample)))
 
 
@@ -394,6 +434,7 @@ def names_local_file(path: Path) -> bool:
             | (*_, "ssh", "identity")
             | ("backup", "credentials-file" | "ca-file")
             | ("adopted", "ca-key-file")
+            | ("hosts", "kubernetes", "kubeconfig")
             | ("consumers", _, "template")
             | ("upkeep", "notify", "apprise")
             | ("auth", "users", _, "password-file")

@@ -177,6 +177,9 @@ def test_every_default_in_the_reference_is_the_real_default() -> None:
 def whole_with(path: str, keys: dict[str, object]) -> str:
     """A complete cluster file with these keys in one of its sections."""
     whole = copy.deepcopy(COMPLETE)
+    if path.startswith("hosts.kubernetes"):
+        del whole["etcd"]["source"]
+        whole |= {"hosts": {"kind": "kubernetes", "kubernetes": {"namespace": "a"}}, "members": 1}
     if path == "members":
         whole["members"][0].update(keys)
     else:

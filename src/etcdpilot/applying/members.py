@@ -12,6 +12,7 @@ from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import NotYet, Rejected, Unavailable, UnknownOutcome
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
@@ -74,7 +75,7 @@ async def require_voters(step: AddLearner, context: StepContext) -> None:
     if context.wanted.has_hosts:
         replace = Command("member replace {}", name)
         try:
-            await context.hosts.host(name)
+            await context.hosts.reach(name)
         except HostFailed:
             replace = replace.plus("--host HOST")
         remedy = Remedy(f"If {name} cannot be started, replace it too. Then both join:", replace)
@@ -148,6 +149,8 @@ async def promote(step: PromoteLearner, context: StepContext) -> AsyncIterator[s
         observed = await ask(context.connection)
         if not isinstance(observed.status(name), Known):
             return "it does not answer"
+        if context.wanted.has_hosts:
+            await context.driver(name).before_voting(context.recorded.cluster_id, as_hex(entry.id))
         try:
             await leader_of(observed, context.connection).promote(entry.id)
         except (NotYet, Unavailable, UnknownOutcome) as error:

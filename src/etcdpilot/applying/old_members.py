@@ -40,7 +40,7 @@ async def look_again(restore: Restore, context: StepContext) -> Hosts:
         if name not in restore.lost:
             return await context.driver(name).inspect()
         try:
-            await asyncio.wait_for(context.hosts.host(name), LOGIN_SECONDS)
+            await asyncio.wait_for(context.hosts.reach(name), LOGIN_SECONDS)
             return await context.driver(name).inspect()
         except (HostFailed, TimeoutError):
             return None

@@ -14,6 +14,7 @@ from etcdpilot.applying.rollback import as_it_is
 from etcdpilot.applying.trust import anchors, listeners
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.hosts.gathering import gather_all
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.files import FileToWrite
@@ -23,7 +24,7 @@ from etcdpilot.rendering.certificate_files import peer_authority
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
-ATTEMPTS, PAUSE_SECONDS = 5, 0.1
+ATTEMPTS, PAUSE_SECONDS, REMINDER_SECONDS = 5, 0.1, 3.0
 # The member has shown a certificate that we trust. We show none.
 SERVED = (HandshakeOutcome.ACCEPTED, HandshakeOutcome.CLIENT_MISSING)
 
@@ -70,6 +71,7 @@ async def replace_and_prove(
     driver = context.driver(name)
     previous = await gather_all(*(as_it_is(name, file, context) for file in files))
     await driver.configure(files)
+    await until_delivered(name, files, ports, context)
     failed = await failed_handshake(ports, context)
     if failed is None:
         return
@@ -79,6 +81,37 @@ async def replace_and_prove(
         why=f"{failed}.\nNo other member was changed after it.",
         remedy=f"The log of {name} may name the cause. Correct the certificate or its key, then run the same "
         "command again.",
+    )
+
+
+async def until_delivered(
+    name: str, files: list[FileToWrite], ports: Sequence[HandshakeTarget], context: StepContext
+) -> None:
+    """Where files arrive late, a handshake proves nothing while a port shows its old certificate.
+    They arrive together, and writing them again makes the platform look at them again."""
+    seconds = context.wanted.abilities.delivery_seconds
+    own = context.wanted.certificate_paths(context.wanted.member(name))
+    leaves = [file.data for file in files if file.path == own.server_cert]
+    if not (seconds and leaves):
+        return
+    from etcdpilot.pki.reading import read_certificate
+
+    new, began = read_certificate(leaves[0]).fingerprint, context.clock.monotonic()
+    written = began
+    while (now := context.clock.monotonic()) - began < seconds:
+        met = await gather_all(*(shake_hands(port) for port in ports))
+        if new in {read_certificate(each.chain[0]).fingerprint for each in met if each.chain}:
+            return
+        if all(each.outcome not in SERVED for each in met):
+            return  # the proof reports it
+        if now - written > REMINDER_SECONDS:
+            written = now
+            await context.driver(name).configure(files)
+        await context.clock.sleep(3 * PAUSE_SECONDS)
+    raise ClusterFailed(
+        f"{name} does not show its new certificate after {seconds:.0f} s.",
+        why="The certificate was written, but has not reached the member. It uses it at the latest when it restarts.",
+        remedy=Remedy("Restart it:", Command("restart --member {}", name)),
     )
 
 

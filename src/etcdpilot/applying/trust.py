@@ -97,7 +97,8 @@ def all_listeners(
             ),
         )
 
-    return until(wrong, context.clock, DEADLINE, late=too_late)
+    patience = DEADLINE + context.wanted.abilities.delivery_seconds
+    return until(wrong, context.clock, patience, late=too_late)
 
 
 async def meet_all(place: Family | None, context: StepContext) -> list[tuple[Listener, Handshake]]:

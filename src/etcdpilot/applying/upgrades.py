@@ -235,7 +235,9 @@ async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> 
     )
     written, began = 0, context.clock.monotonic()
     while True:
-        late = [name for name in step.members if await snapshot_index(name, context) < newest]
+        late = [
+            name for name in step.members if await context.driver(name).snapshot_index() < newest
+        ]
         if not late and written > KEPT_ENTRIES:
             return
         if written < enough:
@@ -256,10 +258,6 @@ async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> 
         else:
             await context.clock.sleep(0.25)
         yield f"waiting until {listed(tuple(late) or step.members)} save a raft snapshot ({written} empty log entries written)"
-
-
-async def snapshot_index(name: str, context: StepContext) -> int:
-    return (await context.driver(name).inspect()).data.snapshot_index
 
 
 async def write_empty_entries(number: int, context: StepContext) -> None:

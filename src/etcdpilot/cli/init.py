@@ -1,15 +1,17 @@
-"""`init`: prints a cluster file for new hosts."""
+"""`init`: prints a cluster file for new hosts, or for pods."""
 
 from __future__ import annotations
 
 import click
 
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import USUAL_NAME
 
 
 @click.command()
-@click.argument("hosts", nargs=-1, required=True)
+@click.argument("hosts", nargs=-1)
 @click.option("--name", default=USUAL_NAME, show_default=True, help="Name of the cluster.")
 @click.option(
     "--etcd-version",
@@ -24,6 +26,9 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
     is_flag=True,
     help="Accept and record the keys of hosts that are not in known_hosts yet.",
 )
+@click.option("--namespace", default=None, help="Run the members as pods in this namespace.")
+@click.option("--context", default="", help="With --namespace: the context in the kubeconfig.")
+@click.option("--image", default="", help="With --namespace: the repository of etcd's image.")
 def init(
     hosts: tuple[str, ...],
     name: str,
@@ -32,15 +37,34 @@ def init(
     user: str,
     identity: str,
     accept_new_host_keys: bool,
+    namespace: str | None,
+    context: str,
+    image: str,
 ) -> None:
     """Print a complete cluster file for these hosts: etcdpilot init 10.0.1.10 10.0.1.11 10.0.1.12 >
     cluster.yaml
 
-    A host may be written as NAME=USER@HOST:PORT, with the port of SSH.
+    A host may be written as NAME=USER@HOST:PORT, with the port of SSH. For pods in Kubernetes,
+    write --namespace in place of hosts.
     """
-    from etcdpilot.clusterfile.write import init_file
+    from etcdpilot.clusterfile.write import init_file, pods_file
+    from etcdpilot.model.etcd.releases import NEWEST
     from etcdpilot.model.etcd.typed_releases import completed
 
+    if namespace is not None:
+        if hosts or etcd_dir or user or identity or accept_new_host_keys:
+            raise SpecError(
+                "Members in pods need no hosts, no SSH and no --etcd-dir.",
+                remedy=Remedy("Leave them out:", Command("init --namespace {}", namespace)),
+            )
+        release = completed(etcd_version) if etcd_version else str(NEWEST[0])
+        text = pods_file(namespace, name=name, version=release, context=context, image=image)
+        click.echo(text, nl=False)
+        return
+    if context or image:
+        raise click.UsageError("--context and --image need --namespace.")
+    if not hosts:
+        raise click.UsageError("Missing argument 'HOSTS...'. For pods, use --namespace.")
     version = completed(etcd_version) if etcd_version else str(release_for(etcd_dir))
     if etcd_version and etcd_dir and version not in etcd_version:  # only the line was named
         there = release_for(etcd_dir)

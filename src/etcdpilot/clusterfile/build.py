@@ -46,6 +46,7 @@ from etcdpilot.model.spec.issuers import (
 if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupSpec
     from etcdpilot.model.spec.consumers import ConsumerSpec
+    from etcdpilot.model.spec.pods import PodsSpec
     from etcdpilot.model.spec.upkeep_policy import UpkeepPolicy
     from etcdpilot.model.spec.users import AuthSpec
 
@@ -80,7 +81,17 @@ def build(resolved: Document) -> ClusterSpec:
         consumers=consumers(resolved["consumers"]),
         auth=auth(resolved.get("auth")),
         unset_timers=tuple(resolved["unset_timers"]),
+        pods=pods(resolved.get("pods")),
     )
+
+
+def pods(section: Document | None) -> PodsSpec | None:
+    if section is None:
+        return None
+    from etcdpilot.model.spec.pods import PodsSpec
+
+    found: PodsSpec = decode(PodsSpec, section)
+    return found
 
 
 def external(resolved: Document) -> ClusterSpec:

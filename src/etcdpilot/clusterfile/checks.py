@@ -13,6 +13,7 @@ from etcdpilot.clusterfile.defaults import Document
 from etcdpilot.clusterfile.kubeadm import check_kubeadm
 from etcdpilot.clusterfile.managed_options import why_setting_is_owned
 from etcdpilot.clusterfile.member_checks import check_member, check_members_differ
+from etcdpilot.clusterfile.pod_members import check_pods
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.upkeep import check_upkeep
 from etcdpilot.model.etcd.releases import NEWEST
@@ -34,6 +35,7 @@ def check(
         check_service,
         check_adopted,
         check_kubeadm,
+        check_pods,
     ):
         check_section(file, document, report)
     check_consumers(file.consumers or (), report, with_users=file.auth is not None)

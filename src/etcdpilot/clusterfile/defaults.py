@@ -15,6 +15,7 @@ from etcdpilot.clusterfile.consumers import fill_consumers
 from etcdpilot.clusterfile.kubeadm import with_kubeadm_defaults
 from etcdpilot.clusterfile.logins import absolute_path as absolute_path
 from etcdpilot.clusterfile.logins import fill_ssh
+from etcdpilot.clusterfile.pod_members import use_pods
 from etcdpilot.clusterfile.upkeep import fill_upkeep
 from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.model.addresses import bracketed, is_address
@@ -59,6 +60,8 @@ def fill(file: schema.ClusterFile, folder: str) -> Document:
     ]
     if kind == "local":
         use_this_machine(document)
+    if kind == "kubernetes":
+        use_pods(file, document, folder)
     return document
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -37,6 +37,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.pods import numbered_members
 
 RELEASE = re.compile(r"\d+\.\d+\.\d+")
 
@@ -46,7 +47,9 @@ def add_member(
 ) -> str:
     """The file with one more member, `{"name": "etcd-3", "host": "10.0.1.13"}`, in the style of the
     last one."""
-    load(text, file_name, folder)
+    names = [each.name for each in load(text, file_name, folder).spec.members]
+    if _is_counted(text):
+        return _with_members(text, [*({"name": x} for x in names), member], file_name, folder)
 
     def wanted(value: Any) -> None:
         value["members"].append(_as_read(member))
@@ -60,13 +63,16 @@ def remove_member(
     """The file without that member; comments around its entry stay, those within it go."""
     spec = load(text, file_name, folder).spec
     place = _position(text, name, file_name)
-    if len(value_of(root_of(text), "members").value) == 1:
+    if len(spec.members) == 1:
         remedy = Remedy("To stop the cluster, run:", Command("down"))
         raise SpecError(
             f"{name} is the only member of {file_name}.",
             why="A cluster needs at least one member.",
             remedy=remedy,
         )
+    if _is_counted(text):
+        staying = [{"name": each.name} for each in spec.members if each.name != name]
+        return _with_members(text, staying, file_name, folder)
     if spec.abilities.picks_ports:
         for member in spec.members[place + 1 :]:
             text = _with_ports(text, member, file_name, folder)
@@ -75,6 +81,26 @@ def remove_member(
         del value["members"][place]
 
     return _edited(text, _remove_item(text, place), wanted, file_name, folder)
+
+
+def _is_counted(text: str) -> bool:
+    """Whether it has the short form `members: 3`."""
+    return isinstance(value_of(root_of(text), "members"), yaml.ScalarNode)
+
+
+def _with_members(
+    text: str, members: Sequence[Mapping[str, Setting]], file_name: str, folder: str
+) -> str:
+    """In place of the short form: another number if that says the same, and otherwise a list."""
+    is_numbered = list(members) == [{"name": name} for name in numbered_members(len(members))]
+    count, node = str(len(members)), value_of(root_of(text), "members")
+    setting = count if is_numbered else f"[{', '.join(map(flow, members))}]"
+
+    def wanted(value: Any) -> None:
+        value["members"] = count if is_numbered else [_as_read(each) for each in members]
+
+    new = text[: node.start_mark.index] + setting + text[end_of(node) :]
+    return _edited(text, new, wanted, file_name, folder)
 
 
 def _with_ports(text: str, member: MemberSpec, file_name: str, folder: str) -> str:
@@ -294,9 +320,8 @@ def _option_paths(root: Any) -> tuple[Path, ...]:
     """The paths of all `options`: those of the cluster and of members."""
     places: list[Path] = [("etcd", "options")]
     members = value_of(root, "members")
-    places += [
-        ("members", number, "options") for number in range(len(members.value) if members else 0)
-    ]
+    listed = members.value if isinstance(members, yaml.SequenceNode) else ()
+    places += [("members", number, "options") for number in range(len(listed))]
     return tuple(path for path in places if isinstance(_at(root, path), yaml.MappingNode))
 
 
@@ -369,7 +394,10 @@ def _edited(text: str, new: str, wanted: Callable[[Any], None], file_name: str, 
 
 def _position(text: str, name: str, file_name: str) -> int:
     members = value_of(root_of(text), "members").value
-    names = [value_of(member, "name").value for member in members]
+    if _is_counted(text):
+        names = numbered_members(int(members))
+    else:
+        names = [value_of(member, "name").value for member in members]
     if name not in names:
         raise SpecError(f"{file_name} has no member {name!r}.", why=f"It has {', '.join(names)}.")
     return names.index(name)

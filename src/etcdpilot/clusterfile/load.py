@@ -23,6 +23,7 @@ from etcdpilot.clusterfile.external import (
 from etcdpilot.clusterfile.messages import explain_errors
 from etcdpilot.clusterfile.options import fill_options
 from etcdpilot.clusterfile.partial_parse import parse_readable_part
+from etcdpilot.clusterfile.pods import with_counted_members
 from etcdpilot.clusterfile.report import Path, Report, path_text
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.clusterfile.yamltree import NotYaml, YamlTree, read_tree
@@ -98,7 +99,7 @@ def _checked(tree: YamlTree, folder: str, report: Report) -> Document | None:
     damaged: frozenset[int] = frozenset()
     assert isinstance(tree.value, dict)
     external = is_external(tree.value)
-    value = with_placeholder(tree.value) if external else tree.value
+    value = with_placeholder(tree.value) if external else with_counted_members(tree.value, report)
     try:
         file = ClusterFile.model_validate(value)
     except ValidationError as error:

@@ -18,7 +18,7 @@ def check_member(
     section: schema.MemberSection, document: Document, place: int, member: Document, report: Report
 ) -> None:
     path, local = ("members", place), document["kind"] == "local"
-    if not local and not section.host:
+    if document["kind"] not in ("local", "kubernetes") and not section.host:
         report.error(
             (*path, "host"), "is missing; write the name or address that SSH reaches it at"
         )

@@ -7,6 +7,7 @@ import re
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.defaults import Document
 from etcdpilot.clusterfile.managed_options import why_option_is_owned
+from etcdpilot.clusterfile.pod_members import pod_options
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.etcd.etcd_options import option, why_unavailable
 from etcdpilot.model.etcd.etcd_values import check_together, check_value, why_not_meant
@@ -46,6 +47,8 @@ def our_defaults(document: Document, version: Version | None, given: Options) ->
     ours = dict(LOOPBACK_TIMERS) if document["timers"] == "loopback" else {}
     if ours and int(given.get("election-timeout", 1000)) < 5 * int(ours["heartbeat-interval"]):
         ours["heartbeat-interval"] = SHORTEST_HEARTBEAT
+    if document["kind"] == "kubernetes":
+        ours |= pod_options(document, version, given)
     # Without pre-vote, a disconnected member of etcd 3.4 raises the term with every election that
     # it tries. When it is connected again, this interrupts the others (2.7 to 3.0 s without a
     # leader, measured). Since etcd 3.5, pre-vote is the default.

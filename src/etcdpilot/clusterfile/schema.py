@@ -13,6 +13,7 @@ from pydantic import AfterValidator, BeforeValidator, Field
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.auth import AuthSection
 from etcdpilot.clusterfile.consumers import ConsumerSection
+from etcdpilot.clusterfile.pods import PodsSection
 from etcdpilot.clusterfile.sections import (
     ArchivePath,
     CertificateFile,
@@ -93,12 +94,13 @@ class ServiceSection(Section):
 class HostsSection(Section):
     """Settings for all members. A member can override `ssh`, `paths` and `service`."""
 
-    kind: Literal["ssh", "local", "kubeadm", "external"] | None = optional(
-        "ssh: systemd services on other machines. local: processes on this machine. kubeadm: the "
-        "static pods of kubeadm, as `adopt` describes them. external: "
+    kind: Literal["ssh", "local", "kubernetes", "kubeadm", "external"] | None = optional(
+        "ssh: systemd services on other machines. local: processes on this machine. kubernetes: "
+        "pods. kubeadm: the static pods of kubeadm, as `adopt` describes them. external: "
         "somebody else manages the hosts, and `access` says how to reach etcd.",
         "ssh",
     )
+    kubernetes: PodsSection | None = None
     ssh: SshSection | None = None
     paths: PathsSection | None = None
     service: ServiceSection | None = None
@@ -317,7 +319,7 @@ class MemberSection(Section):
     """One member."""
 
     name: Name = Field(description="Name of the member.")
-    host: Host | None = optional("Name or address for SSH. Required unless `hosts.kind` is local.")
+    host: Host | None = optional("Name or address for SSH. Not for local members or pods.")
     address: Host | None = optional("Name or address for members and clients. Default: `host`.")
     interface: Interface | None = optional(
         "Use the address of this network interface of the host, in place of `address`."
@@ -343,7 +345,9 @@ class MemberSection(Section):
     retire: MemberId | None = optional(
         "ID of the member that this one replaces. `member replace` writes it, and removes it at the end."
     )
-    zone: Word | None = optional("Rack or availability zone.")
+    zone: Word | None = optional(
+        "Rack or availability zone. A pod runs only on nodes of this zone."
+    )
     tls_files: TlsFilesSection | None = None
     ssh: SshSection | None = None
     paths: PathsSection | None = None
@@ -453,7 +457,9 @@ class ClusterFile(Section):
     tls: TlsSection | None = None
     access: AccessSection | None = None
     members: list[MemberSection] = Field(
-        min_length=1, description="Three members survive one failure. Five members survive two."
+        min_length=1,
+        description="Three members survive one failure. Five members survive two. In pods, their number is "
+        "enough: `members: 3` stands for etcd-0, etcd-1 and etcd-2.",
     )
     backup: BackupSection | None = None
     upkeep: UpkeepSection | None = None

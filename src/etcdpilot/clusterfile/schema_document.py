@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from etcdpilot.clusterfile.pods import MOST_MEMBERS
 from etcdpilot.clusterfile.schema import ClusterFile
 
 DIALECT = "https://json-schema.org/draft/2020-12/schema"
@@ -21,6 +22,12 @@ def json_schema() -> dict[str, Any]:
                     "anyOf": [{"enum": words}, section["properties"][key]]
                 }
     shorter_forms(document["$defs"])
+    members = document["properties"]["members"]
+    count = {"type": "integer", "minimum": 1, "maximum": MOST_MEMBERS}
+    document["properties"]["members"] = {
+        "description": members.pop("description"),
+        "anyOf": [count, members],
+    }
     document["required"].remove("members")
     document["anyOf"] = [{"required": [key]} for key in ("members", "access")]
     return {"$schema": DIALECT, **document, "title": "etcdpilot cluster file"}

@@ -60,6 +60,31 @@ def init_file(
     )
 
 
+def pods_file(namespace: str, *, name: str, version: str, context: str, image: str) -> str:
+    """The same for members in Kubernetes."""
+    from etcdpilot.clusterfile import pods
+    from etcdpilot.clusterfile.load import load
+    from etcdpilot.model.spec.pods import OFFICIAL_IMAGE
+
+    wrong: list[str] = []
+    _check(wrong, "--name", fields.name, name, needed=True)
+    _check(wrong, "--etcd-version", fields.version, version, needed=True)
+    _check(wrong, "--namespace", pods.namespace_name, namespace, needed=True)
+    _check(wrong, "--context", pods.context_name, context)
+    _check(wrong, "--image", pods.etcd_image, image)
+    _refuse(wrong)
+    text = _PODS.format(
+        schema=SCHEMA_LINE,
+        name=plain_or_quoted(name),
+        version=plain_or_quoted(fields.version(version)),
+        namespace=plain_or_quoted(namespace),
+        context=f"context: {plain_or_quoted(context)}" if context else "# context: NAME",
+        image=plain_or_quoted(image or OFFICIAL_IMAGE),
+    )
+    load(text)  # names in Kubernetes have stricter rules
+    return text
+
+
 def local_file(
     name: str,
     members: Sequence[LocalMember],
@@ -127,6 +152,41 @@ tls:
 # add `address` or `interface`.
 members:
 {members}
+"""
+
+
+_PODS = """\
+{schema}
+name: {name}
+etcd:
+  version: {version}
+  # Options of etcd itself. `etcdpilot plan` shows what a change would restart.
+  options:
+    quota-backend-bytes: 2GiB
+    auto-compaction-mode: periodic
+    auto-compaction-retention: 1h
+hosts:
+  kind: kubernetes
+  kubernetes:
+    namespace: {namespace}
+    # Without a context, each command uses the current one of kubectl.
+    {context}
+    image: {image}
+    # pull-secrets: [registry-login]
+    resources:
+      requests: {{cpu: 100m, memory: 256Mi}}
+    storage:
+      size: 8Gi                          # it can grow, but not shrink
+      # class: fast-ssd
+    one-per-node: true                   # needs a node for each member
+    # node-selector: {{disk: ssd}}
+    # tolerations: [{{key: dedicated, value: etcd, effect: NoSchedule}}]
+tls:
+  mode: mutual                           # clients and members need certificates
+  key: ecdsa-p256
+  lifetime: {{ca: 10y, leaf: 1y}}          # renewed by `apply` and `upkeep`
+# A number, or a list such as [{{name: etcd-0, zone: zone-a}}, …].
+members: 3
 """
 
 

@@ -21,5 +21,9 @@ def driver_of(wanted: ClusterSpec, name: str, hosts: ClusterHosts) -> Driver:
             from etcdpilot.drivers.kubeadm import KubeadmDriver
 
             return KubeadmDriver(wanted, member, name, hosts)
+        case HostKind.KUBERNETES:
+            from etcdpilot.drivers.kubernetes import KubernetesDriver
+
+            return KubernetesDriver(wanted, member, name, hosts)
         case HostKind.EXTERNAL:
             raise not_managed(member)

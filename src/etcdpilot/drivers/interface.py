@@ -40,6 +40,10 @@ class Driver(ABC):
     async def read(self, path: str) -> bytes:
         """A small file. FileNotFoundError if it is missing."""
 
+    async def snapshot_index(self) -> int:
+        """Of its newest raft snapshot; 0 if none is known."""
+        return (await self.inspect()).data.snapshot_index
+
     @abstractmethod
     def start_question(self) -> StartQuestion:
         """Where its log and its data are."""
@@ -53,6 +57,10 @@ class Driver(ABC):
     @abstractmethod
     async def configure(self, files: Sequence[FileToWrite], *, with_data: bool = False) -> None:
         """Starts and stops nothing. `with_data`: also creates the place for its data."""
+
+    async def before_voting(self, cluster_id: str, member_id: str) -> None:
+        """A learner has answered with these IDs, and is about to be promoted."""
+        return
 
     @abstractmethod
     async def previous(self, coming: FileToWrite) -> FileToWrite | None:

@@ -17,6 +17,8 @@ from etcdpilot.model.spec.cluster import ClusterSpec, HostKind, MemberSpec
 if TYPE_CHECKING:
     from etcdpilot.hosts.interface import Host
     from etcdpilot.hosts.ssh import SshHost
+    from etcdpilot.kube.interface import KubeApi
+    from etcdpilot.model.spec.pods import PodsSpec
 
     Connect = Callable[[MemberSpec], Awaitable[Host]]
 
@@ -28,11 +30,18 @@ class ClusterHosts:
         self.wanted, self._connect = wanted, connect
         self._hosts: dict[str, asyncio.Task[Host]] = {}
         self.tunnels: dict[str, int] = {}  # local ports by member, for those that need a tunnel
+        # Confirms the lock, on platforms whose members cannot do that themselves.
+        self.before_change: Callable[[], Awaitable[None]] | None = None
 
     async def host(self, name: str) -> Host:
         if name not in self._hosts:
             self._hosts[name] = asyncio.ensure_future(self._connect(self.wanted.machine(name)))
         return await asyncio.shield(self._hosts[name])
+
+    async def reach(self, name: str) -> None:
+        """HostFailed unless a member could start at this place. Kubernetes finds one for a pod."""
+        if self.wanted.pods is None:
+            await self.host(name)
 
     def try_again(self, name: str) -> None:
         """Forget that the connection has failed: the host may be back."""
@@ -132,9 +141,21 @@ def hosts_of(wanted: ClusterSpec) -> ClusterHosts:
         HostKind.LOCAL: local,
         HostKind.SSH: over_ssh,
         HostKind.KUBEADM: over_ssh,
+        HostKind.KUBERNETES: in_pod,
         HostKind.EXTERNAL: of_somebody_else,
     }
+    if wanted.pods is not None:
+        kube_of(wanted.pods)
     return ClusterHosts(wanted, connect[wanted.kind])
+
+
+def kube_of(pods: PodsSpec) -> KubeApi:
+    """From now on, the names of the members lead to their pods. Repeating this costs nothing."""
+    from etcdpilot.kube import forwarding, opening
+
+    api = opening.open_api(pods.kubeconfig, pods.context)
+    forwarding.forward_into(api, pods.namespace)
+    return api
 
 
 async def local(member: MemberSpec) -> Host:
@@ -147,6 +168,10 @@ async def over_ssh(member: MemberSpec) -> Host:
     from etcdpilot.hosts.ssh import connect
 
     return await connect(member)
+
+
+async def in_pod(member: MemberSpec) -> Host:
+    raise HostFailed(member.name, f"{member.name} runs in a pod, which has no shell.")
 
 
 async def of_somebody_else(member: MemberSpec) -> Host:

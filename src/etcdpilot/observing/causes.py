@@ -214,6 +214,12 @@ CAUSES = (
         CHECK_DNS,
     ),
     Cause(
+        r"etcdpilot-keeps-this-member-down-because-it-has-lost-its-data",
+        "its volume has no data, although it has run before, so etcdpilot keeps it down",
+        REPLACE,
+        fault=StartFault.LOST_DATA,
+    ),
+    Cause(
         r"has already been bootstrapped",
         "the cluster already has this member, but the data of the member is gone",
         REPLACE,

@@ -13,7 +13,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.interfaces import Addresses, address_on
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.observing.causes import DAMAGES, FoundCause, etcds_own, explained, words_of
+from etcdpilot.observing.causes import DAMAGES, FoundCause, Outlook, etcds_own, explained, words_of
 from etcdpilot.observing.log_endings import log_report
 
 
@@ -28,6 +28,10 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
     """From its log; empty if it runs, and the log contains no known reason."""
     answer = await look_at_service(member, hosts)
     lines = etcds_own(answer.service.log_tail)
+    if answer.pod is not None and answer.pod.obstacle:
+        return FoundCause(answer.pod.obstacle)
+    if answer.pod is not None and answer.is_starting and not lines:
+        return FoundCause("Kubernetes prepares its pod", outlook=Outlook.PASSES)
     crash = log_report(lines).crash
     if crash is not None and crash.fault is StartFault.UNKNOWN:
         return FoundCause(

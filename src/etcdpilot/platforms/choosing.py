@@ -19,3 +19,7 @@ def platform_of(wanted: ClusterSpec) -> Platform:
             return SystemdServices(wanted)
         case HostKind.KUBEADM:
             return StaticPods(wanted)
+        case HostKind.KUBERNETES:
+            from etcdpilot.platforms.kubernetes import MemberPods
+
+            return MemberPods(wanted)

@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
@@ -38,6 +38,10 @@ class Platform(ABC):
     @abstractmethod
     def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
         """Those that start etcd with these options."""
+
+    @abstractmethod
+    def guard_files(self, member: MemberSpec) -> tuple[FileSpec, ...]:
+        """Those that keep it from starting without its data."""
 
     @abstractmethod
     def backup_timer(self, member: MemberSpec) -> BackupTimer | None:
@@ -145,6 +149,10 @@ class Platform(ABC):
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
     ) -> Iterator[Refusal]:
         """It has no marker, but is installed in a way that `remove` does not reach."""
+
+    def place_warnings(self, member: MemberSpec, host: HostObservation) -> Iterator[Advice]:
+        """What the cluster file asks for, but no step can give to this member."""
+        return iter(())
 
     # What a person would type where the member runs.
 

@@ -13,7 +13,6 @@ from etcdpilot.model.state.observation import Marker, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.choosing import platform_of
 from etcdpilot.rendering.certificate_files import certificate_files, files_owner, with_certificates
-from etcdpilot.rendering.guard import guard_path, guard_text
 from etcdpilot.rendering.marker import marker_text
 from etcdpilot.rendering.options import (
     InitialCluster,
@@ -99,7 +98,11 @@ def member_files(
     """The files of its service, the guard, and the marker last."""
     if spec.abilities.follows_manager:
         return ()
-    owner = files_owner(spec, member)
-    service = platform_of(spec).service_files(member, member_options(spec, member, initial))
-    guard = FileSpec(guard_path(member), 0o755, owner, Text(guard_text(member)))
-    return (*service, guard, FileSpec(member.paths.marker, 0o644, owner, Text(marker_text(marker))))
+    owner, platform = files_owner(spec, member), platform_of(spec)
+    service = platform.service_files(member, member_options(spec, member, initial))
+    guard = platform.guard_files(member)
+    return (
+        *service,
+        *guard,
+        FileSpec(member.paths.marker, 0o644, owner, Text(marker_text(marker))),
+    )

@@ -7,13 +7,19 @@ from collections.abc import Iterator, Sequence
 from etcdpilot.model.advice import Command
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
-from etcdpilot.model.spec.files import FileSpec, InstalledFile
+from etcdpilot.model.spec.files import FileSpec, InstalledFile, Text
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.platforms.interface import Platform
+from etcdpilot.rendering.certificate_files import files_owner
+from etcdpilot.rendering.guard import guard_path, guard_text
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule
 
 
 class HostPlatform(Platform):
+    def guard_files(self, member: MemberSpec) -> tuple[FileSpec, ...]:
+        owner = files_owner(self.wanted, member)
+        return (FileSpec(guard_path(member), 0o755, owner, Text(guard_text(member))),)
+
     def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
         own = (file for file in files if not isinstance(file.content, InstalledFile))
         paths = (file.path for file in (*own, *member_schedule(self.wanted, member)))

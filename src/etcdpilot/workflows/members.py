@@ -13,10 +13,11 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.planning.commands.external_members import leave_plan
 from etcdpilot.planning.converge.membership import ABSENT
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import MACHINES
+from etcdpilot.state.records import MACHINES, OPERATIONS
 from etcdpilot.workflows import cluster_file, external_members, opening, operations
 from etcdpilot.workflows.execute import Change, CurrentFile, Goal
 from etcdpilot.workflows.machines import note_second_replacement
@@ -56,6 +57,8 @@ def with_member(
     extra_names: tuple[str, ...] = (),
 ) -> str:
     """The cluster file with the new member, which an interrupted run may already have added."""
+    if host or client_port or peer_port:
+        require_chosen_hosts(file.wanted, Command("member add {}", name))
     if name in file.wanted.names and host in (None, file.wanted.member(name).host):
         return file.text
     entry: dict[str, str | int | tuple[str, ...]] = {"name": name}
@@ -78,6 +81,15 @@ def with_member(
     if extra_names:
         entry["extra-names"] = extra_names
     return add_member(file.text, entry, **file.place)
+
+
+def require_chosen_hosts(wanted: ClusterSpec, instead: Command) -> None:
+    if wanted.has_hosts and not wanted.abilities.has_shell:
+        raise SpecError(
+            f"The members of {wanted.name} run in pods, so their hosts and ports cannot be chosen.",
+            why="Kubernetes chooses the node, within `node-selector` and `zone` of the cluster file.",
+            remedy=Remedy("This starts a new member on a node that fits:", instead),
+        )
 
 
 def remove(name: str) -> Change:
@@ -115,7 +127,12 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
     """Replace a member whose machine or data is gone by an empty one."""
 
     async def edit(file: CurrentFile) -> str:
+        if host:
+            require_chosen_hosts(file.wanted, Command("member replace {}", name))
         old = await id_to_replace(name, file, host)
+        if not file.wanted.abilities.retires_in_file:
+            assume_replacement(name, old, file)
+            return file.text
         text = file.text
         if name in file.wanted.names:
             note_second_replacement(file.wanted.member(name), host, old, file.state)
@@ -131,6 +148,19 @@ def replace(name: str, host: str | None, waived: frozenset[str]) -> Change:
     return Change(f"member replace {name}", plan, edit, record=record, waived=waived)
 
 
+def assume_replacement(name: str, old: str, file: CurrentFile) -> None:
+    """In place of `retire` in the cluster file. It is recorded when the user has agreed."""
+    if not old or name not in file.wanted.names:
+        return
+    before = file.state.operation(OperationKind.REPLACEMENT)
+    others = tuple(each for each in before.members if each.name != name) if before else ()
+    member = ReplacedMember(name, old, file.wanted.member(name).advertise_peer_urls[0])
+    arguments = ("member", "replace", name)
+    operation = OpenOperation(OperationKind.REPLACEMENT, arguments, members=(*others, member))
+    rest = (each for each in file.state.operations() if each != before)
+    file.state.assume(OPERATIONS, (*rest, operation))
+
+
 async def id_to_replace(name: str, file: CurrentFile, host: str | None) -> str:
     """The ID of the member, or of the one that an interrupted run was replacing. Empty if the
     running cluster does not have the member."""
@@ -140,7 +170,7 @@ async def id_to_replace(name: str, file: CurrentFile, host: str | None) -> str:
         status = await status_of_cluster(context)
     row = next((row for row in status.members if row.name == name), None)
     state = row.state if row else "absent"
-    now = file.wanted.member(name) if name in file.wanted.names else None
+    now = context.wanted.member(name) if name in file.wanted.names else None
     if now and now.retire:
         # The new member may vote already. Then only another host means that it is to be replaced.
         is_repeated = state == "voting" and host in (None, now.host)
@@ -160,7 +190,7 @@ async def require_host(name: str, context: ClusterContext) -> None:
     """HostFailed if the new member could not start: the old one would be removed, and none would
     take its place."""
     try:
-        await context.hosts.host(name)
+        await context.hosts.reach(name)
     except HostFailed as error:
         raise HostFailed(
             name,
@@ -180,6 +210,7 @@ def move(name: str, place: str) -> Change:
     is a host or a peer URL."""
 
     async def edit(file: CurrentFile) -> str:
+        require_chosen_hosts(file.wanted, Command("member replace {}", name))
         host, port = host_and_port(place)
         is_known = name in file.wanted.names
         if port is not None and is_known and port not in peer_ports(file.wanted.member(name)):

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
@@ -14,11 +14,12 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of, open_tunnels
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.errors import EtcdpilotError, Problem
+from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
 from etcdpilot.model.spec.bootstrap import with_settled
 from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, Discovery, MemberSpec
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.model.state.installed import InstalledMember, manager_of
+from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState, StateFolder, state_home
@@ -116,6 +117,8 @@ async def open_again(
 async def open_through(
     hosts: ClusterHosts, wanted: ClusterSpec, state: StateFolder, warnings: tuple[Problem, ...]
 ) -> AsyncIterator[ClusterContext]:
+    if not wanted.abilities.retires_in_file:
+        wanted = with_retired(wanted, state)
     former: tuple[MemberSpec, ...]
     before: tuple[MemberSpec, ...]
     if wanted.abilities.follows_manager:
@@ -150,6 +153,16 @@ async def open_through(
         raise
     finally:
         await context.connection.close()
+
+
+def with_retired(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
+    """With `retire` for the members that the open replacement names."""
+    operation = None
+    with suppress(SpecError):  # a damaged record: the commands that depend on it report that
+        operation = state.operation(OperationKind.REPLACEMENT)
+    old = {each.name: each.id for each in operation.members} if operation else {}
+    members = (replace(each, retire=old.get(each.name, "")) for each in wanted.members)
+    return replace(wanted, members=tuple(members))
 
 
 @asynccontextmanager

@@ -28,6 +28,8 @@ class Abilities:
     has_separate_machines: bool
     # etcdpilot logs in to the machines, and can reach members through them.
     uses_ssh: bool
+    # etcdpilot can run programs on the members' machines, and look at their hardware.
+    has_shell: bool
     # The user names the host of a new member.
     needs_host: bool
     # Members share an address, so etcdpilot chooses their ports.
@@ -47,6 +49,8 @@ class Abilities:
     # Something else decides on the members, their release and their options. etcdpilot follows it,
     # and writes no service and no marker.
     follows_manager: bool
+    # `member replace` writes `retire` into the cluster file. Otherwise only the state has it.
+    retires_in_file: bool
     # Members can take backups on a schedule.
     has_timers: bool
     # `up` creates the cluster, and is the usual way to start it. Otherwise `apply` is.
@@ -59,12 +63,15 @@ class Abilities:
     start_seconds: float
     # How long a member that has failed is still waited for, because it is started again.
     retry_seconds: float
+    # How long a file that was written may take to reach a member that runs.
+    delivery_seconds: float
 
 
 OF_LOCAL_PROCESSES = Abilities(
     has_hosts=True,
     has_separate_machines=False,
     uses_ssh=False,
+    has_shell=True,
     needs_host=False,
     picks_ports=True,
     lives_in_its_folder=True,
@@ -74,18 +81,21 @@ OF_LOCAL_PROCESSES = Abilities(
     starts_at_boot=False,
     stays_stopped=False,
     follows_manager=False,
+    retires_in_file=True,
     has_timers=False,
     is_created_by_up=True,
     is_confirmed_by_name=False,
     lock=LockPlace.KERNEL,
     start_seconds=60.0,
     retry_seconds=0.0,
+    delivery_seconds=0.0,
 )
 
 OF_SYSTEMD = Abilities(
     has_hosts=True,
     has_separate_machines=True,
     uses_ssh=True,
+    has_shell=True,
     needs_host=True,
     picks_ports=False,
     lives_in_its_folder=False,
@@ -95,12 +105,14 @@ OF_SYSTEMD = Abilities(
     starts_at_boot=True,
     stays_stopped=False,
     follows_manager=False,
+    retires_in_file=True,
     has_timers=True,
     is_created_by_up=False,
     is_confirmed_by_name=True,
     lock=LockPlace.HOSTS,
     start_seconds=120.0,
     retry_seconds=15.0,  # three starts: systemd restarts a member every five seconds
+    delivery_seconds=0.0,
 )
 
 # Its binaries are only for restores and backups: the pods run those of their image.
@@ -112,10 +124,35 @@ OF_STATIC_PODS = replace(
     retry_seconds=150.0,  # while an API server hangs, the kubelet needs two minutes to start a pod
 )
 
+OF_PODS = Abilities(
+    has_hosts=True,
+    has_separate_machines=True,
+    uses_ssh=False,
+    has_shell=False,
+    needs_host=False,
+    picks_ports=False,
+    lives_in_its_folder=False,
+    installs_as_root=False,
+    installs_binaries=False,
+    runs_binaries_in_place=False,
+    starts_at_boot=False,  # there is nothing to enable: a member that was started stays so
+    stays_stopped=True,
+    follows_manager=False,
+    retires_in_file=False,  # Argo CD or Flux would undo the edit
+    has_timers=False,
+    is_created_by_up=False,
+    is_confirmed_by_name=True,
+    lock=LockPlace.LEASE,
+    start_seconds=300.0,  # with a new volume, and the download of the image
+    retry_seconds=35.0,  # three starts: the kubelet waits 10 s, then 20 s
+    delivery_seconds=120.0,  # the kubelet compares the Secrets of a pod once in 60 to 90 s
+)
+
 OF_EXTERNAL_CLUSTERS = Abilities(
     has_hosts=False,
     has_separate_machines=True,
     uses_ssh=False,
+    has_shell=False,
     needs_host=True,
     picks_ports=False,
     lives_in_its_folder=False,
@@ -125,10 +162,12 @@ OF_EXTERNAL_CLUSTERS = Abilities(
     starts_at_boot=False,
     stays_stopped=False,
     follows_manager=False,
+    retires_in_file=True,
     has_timers=False,
     is_created_by_up=False,
     is_confirmed_by_name=True,
     lock=LockPlace.ETCD,
     start_seconds=120.0,
     retry_seconds=15.0,
+    delivery_seconds=0.0,
 )

@@ -22,6 +22,7 @@ from etcdpilot.model.member_refs import earlier, retired
 from etcdpilot.model.spec.abilities import (
     OF_EXTERNAL_CLUSTERS,
     OF_LOCAL_PROCESSES,
+    OF_PODS,
     OF_STATIC_PODS,
     OF_SYSTEMD,
     Abilities,
@@ -34,6 +35,7 @@ from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Manager
 if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupSpec
     from etcdpilot.model.spec.consumers import ConsumerSpec
+    from etcdpilot.model.spec.pods import PodsSpec
     from etcdpilot.model.spec.upkeep_policy import UpkeepPolicy
     from etcdpilot.model.spec.users import AuthSpec
 
@@ -46,6 +48,7 @@ class HostKind(Enum):
     LOCAL = "local"  # child processes of this machine
     SSH = "ssh"  # systemd services of other machines
     KUBEADM = "kubeadm"  # static pods on the nodes of kubeadm
+    KUBERNETES = "kubernetes"  # ordinary pods, each with a StatefulSet
     EXTERNAL = "external"  # not managed by etcdpilot, which only uses the endpoints of etcd
 
 
@@ -369,6 +372,7 @@ class ClusterSpec:
     upkeep: UpkeepPolicy | None = None  # None: the default one
     auth: AuthSpec | None = None  # None: users and roles stay as they are
     unset_timers: tuple[str, ...] = ()  # options that only `timers: loopback` gives a value
+    pods: PodsSpec | None = None  # only of kind `kubernetes`
 
     def __post_init__(self) -> None:
         if not self.members:
@@ -387,12 +391,16 @@ class ClusterSpec:
                 return OF_SYSTEMD
             case HostKind.KUBEADM:
                 return OF_STATIC_PODS
+            case HostKind.KUBERNETES:
+                return OF_PODS
             case HostKind.EXTERNAL:
                 return OF_EXTERNAL_CLUSTERS
 
     @property
     def manager(self) -> Manager:
         """Whose commands take the place of those that etcdpilot leaves to it."""
+        if self.pods is not None:
+            return self.pods.manager
         return AdoptedKubeadm() if self.kind is HostKind.KUBEADM else PLAIN
 
     @property

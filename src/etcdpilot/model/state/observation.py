@@ -20,6 +20,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.spec.users import AuthObservation
     from etcdpilot.model.state.last_run import LastRun
     from etcdpilot.model.state.nodes import NodeObservation
+    from etcdpilot.model.state.pods import MemberPod
     from etcdpilot.model.state.used_certificates import UsedCertificate
 
 ABSENT = Absent()
@@ -158,6 +159,7 @@ class HostObservation:
     # The certificates with which its member was adopted, while it uses them.
     original: Known[tuple[UsedCertificate, ...]] | Absent | Unknown = ABSENT
     node: NodeObservation | None = None  # only of static pods
+    pod: MemberPod | None = None  # only of members in ordinary pods
 
     @property
     def runs(self) -> bool:

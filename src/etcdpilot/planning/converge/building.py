@@ -108,7 +108,7 @@ def hardware_warnings(wanted: ClusterSpec, observed: Observation) -> Iterator[st
 
 def hardware_shortcomings(wanted: ClusterSpec, observed: Observation) -> Iterator[tuple[str, str]]:
     """Members, and what their machines lack."""
-    if not wanted.abilities.has_separate_machines:
+    if not (wanted.abilities.has_separate_machines and wanted.abilities.has_shell):
         return
     found: dict[str, list[str]] = {}
     for name, host in observed.reachable.items():

@@ -208,7 +208,8 @@ def join(member: MemberSpec, peers: PeerUrls, inputs: PlanningInput) -> Iterator
         isinstance(each, DisableService) for each in readied
     )
     if state is MemberState.ABSENT:
-        if voters := peers_when_joining(member, peers, inputs):
+        voters = peers_when_joining(member, peers, inputs)
+        if voters and inputs.wanted.abilities.has_shell:
             yield ProbePeer(member.name, member.advertise_peer_urls, voters)
         yield AddLearner(member.name, member.advertise_peer_urls)
     if state is not MemberState.LEARNING:

@@ -1,0 +1,115 @@
+"""The members of `hosts.kind: kubernetes`: their defaults, and what the file cannot decide."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from etcdpilot.clusterfile import schema
+from etcdpilot.clusterfile.logins import Document
+from etcdpilot.clusterfile.pods import DNS_LABEL, PodsSection, pods_spec
+from etcdpilot.clusterfile.report import Path, Report
+from etcdpilot.model.codec import encode
+from etcdpilot.model.etcd.etcd_options import translated
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.pods import (
+    CLIENT_PORT,
+    LONGEST_NAME,
+    METRICS_PORT,
+    PEER_PORT,
+    VOLUME_PATH,
+    amount,
+    object_name,
+)
+
+OWN_KEYS = {"name", "zone", "options", "extra_names"}  # of a member
+SKIP_NAMES = "peer-skip-client-san-verification"
+SMALLEST_VOLUME = 256 * 2**20  # each file of the WAL takes 64 MB, and etcd prepares the next
+
+
+def use_pods(file: schema.ClusterFile, document: Document, folder: str) -> None:
+    """Give the members the names and the paths that they have in their pods."""
+    section = file.hosts.kubernetes if file.hosts else None
+    pods = pods_spec(section or PodsSection(namespace="default"), folder)
+    document["pods"] = encode(pods, tagged=False)
+    scheme = "https" if document["tls"]["mode"] == "mutual" else "http"
+    for member in document["members"]:
+        host = member["host"] = pods.member_host(file.name, member["name"])
+        member["paths"]["data"] = f"{VOLUME_PATH}/data"
+        member["service"] |= {"unit": object_name(file.name, member["name"]), "user": ""}
+        for side, port in (("client", CLIENT_PORT), ("peer", PEER_PORT)):
+            member[f"listen_{side}_urls"] = [f"{scheme}://0.0.0.0:{port}"]
+            member[f"advertise_{side}_urls"] = [f"{scheme}://{host}:{port}"]
+        if not document["tls"]["given"]:  # others decide on the names in theirs
+            names = (f"{host}.{pods.cluster_domain}", *pods.client_names(file.name))
+            member["extra_names"] = [*member["extra_names"], *names]
+
+
+def pod_options(document: Document, version: Version | None, given: dict[str, str]) -> Document:
+    """Our defaults. etcd would compare the address of a peer with the names in its certificate,
+    but DNS learns the address of a new pod late. The CA of the peers decides who is one."""
+    ours = {"listen-metrics-urls": f"http://0.0.0.0:{METRICS_PORT}"}
+    if not any(name.startswith("auto-compaction") for name in given):
+        ours["auto-compaction-retention"] = "1h"
+    is_decided = any(name.endswith(SKIP_NAMES) for name in given)
+    if document["tls"]["mode"] == "mutual" and version and not is_decided:
+        ours |= translated({SKIP_NAMES: "true"}, version)
+    return ours
+
+
+def check_pods(file: schema.ClusterFile, document: Document, report: Report) -> None:
+    section = file.hosts.kubernetes if file.hosts else None
+    if document["kind"] != "kubernetes":
+        if section is not None:
+            report.error(("hosts", "kubernetes"), "needs `kind: kubernetes`; add it")
+        return
+    if section is None:
+        report.error(("hosts", "kubernetes"), "is missing; write kubernetes: {namespace: NAME}")
+    for path in keys_of_hosts(file):
+        report.error(path, "has no meaning for pods, because `hosts.kind` is kubernetes; remove it")
+    for path, problem in (*name_problems(file), *amount_problems(document["pods"])):
+        report.error(path, problem)
+    if document["version"] and Version.parse(document["version"]).line < (3, 4):
+        report.error(("etcd", "version"), "is too old for pods; write 3.4 or newer")
+    if "listen-metrics-urls" in ((file.etcd and file.etcd.options) or {}):
+        path = ("etcd", "options", "listen-metrics-urls")
+        report.error(path, f"is always port {METRICS_PORT}, for the readiness probe; remove it")
+
+
+def keys_of_hosts(file: schema.ClusterFile) -> Iterator[Path]:
+    """Those that the file has, although they describe machines."""
+    sections = (
+        ((), file, ("bootstrap",)),
+        (("hosts",), file.hosts, ("ssh", "paths", "service")),
+        (("etcd",), file.etcd, ("source",)),
+        (("tls",), file.tls, ("directory", "files", "loopback", "client_file", "client_name")),
+        (("backup",), file.backup, ("on_members",)),
+        *(
+            (("members", place), member, sorted(member.model_fields_set - OWN_KEYS))
+            for place, member in enumerate(file.members)
+        ),
+    )
+    for path, section, keys in sections:
+        yield from ((*path, schema.hyphened(key)) for key in keys if getattr(section, key, None))
+
+
+def name_problems(file: schema.ClusterFile) -> Iterator[tuple[Path, str]]:
+    rule = "is a part of names in Kubernetes; use only small letters, digits and hyphens"
+    if not DNS_LABEL.fullmatch(file.name) or not re.match("[a-z]", file.name):
+        yield ("name",), f"{rule}, and begin with a letter"
+    for place, member in enumerate(file.members):
+        name = object_name(file.name, member.name)
+        if not DNS_LABEL.fullmatch(member.name):
+            yield ("members", place, "name"), rule
+        elif len(name) > LONGEST_NAME:
+            yield ("name",), f"is too long: {name} may have at most {LONGEST_NAME} characters"
+            return
+
+
+def amount_problems(pods: Document) -> Iterator[tuple[Path, str]]:
+    path, limits = ("hosts", "kubernetes"), dict(pods["limits"])
+    if amount(pods["storage_size"]) < SMALLEST_VOLUME:
+        yield (*path, "storage", "size"), "is too small for the WAL of etcd; write 1Gi or more"
+    for name, request in pods["requests"]:
+        if name in limits and amount(request) > amount(limits[name]):
+            yield (*path, "resources", "requests", name), f"is above its limit, {limits[name]}"

@@ -1,0 +1,457 @@
+"""A member in a pod. `configure` writes its ConfigMap and its Secret. Only `start` and `restart`
+make its StatefulSet from them, so an eviction never brings in a change before its turn."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+import posixpath
+import re
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from etcdpilot.drivers import pod_facts
+from etcdpilot.drivers.host_facts import is_read_again
+from etcdpilot.drivers.interface import Driver
+from etcdpilot.drivers.pod_claims import Claim, Claims, claims_in
+from etcdpilot.drivers.pod_images import require_image
+from etcdpilot.drivers.pod_objects import SETTINGS_ANNOTATION, MemberObjects, data_of, has_labels
+from etcdpilot.drivers.pod_services import SharedObjects
+from etcdpilot.hosts.cluster_hosts import ClusterHosts, kube_of
+from etcdpilot.hosts.interface import STACK
+from etcdpilot.hosts.stand_in import StandIn
+from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeNotFound
+from etcdpilot.kube.interface import (
+    CONFIG_MAP,
+    EVENT,
+    POD,
+    SECRET,
+    STATEFUL_SET,
+    KubeApi,
+    KubeKind,
+    KubeObject,
+)
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.files import FileSpec, FileToWrite
+from etcdpilot.model.spec.pods import (
+    CONTAINER,
+    GROUP,
+    VOTER_LABEL,
+    ClaimState,
+    object_name,
+    pod_name,
+    secret_name,
+)
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.restoring import RestoreSource
+from etcdpilot.rendering import pods
+
+PAUSE_SECONDS = 0.2
+END_SECONDS = 120.0  # the grace period of 30 s, and the time until a node counts as silent
+BUDGET_SECONDS = 60.0  # for the member that has restarted before to become ready
+LOG_LINES, SNAPSHOT_LINES = 60, 2000
+REFRESH_ANNOTATION = f"{GROUP}/certificates-written"
+SAVED_SNAPSHOT = re.compile(r'"msg":"saved snapshot[^"]*".*?"snapshot-index":(\d+)')
+
+
+@dataclass(frozen=True)
+class KubernetesDriver(Driver):
+    wanted: ClusterSpec
+    member: MemberSpec
+    name: str  # with its role
+    hosts: ClusterHosts
+
+    @property
+    def api(self) -> KubeApi:
+        return kube_of(pods.pods_of(self.wanted))
+
+    @property
+    def namespace(self) -> str:
+        return pods.pods_of(self.wanted).namespace
+
+    @property
+    def claims(self) -> Claims:
+        return Claims(self.api, self.wanted, self.member)
+
+    @property
+    def shared(self) -> SharedObjects:
+        return SharedObjects(self.api, self.wanted)
+
+    @property
+    def own_name(self) -> str:
+        return object_name(self.wanted.name, plain_name(self.member.name))
+
+    @property
+    def pod_name(self) -> str:
+        return pod_name(self.wanted.name, plain_name(self.member.name))
+
+    @property
+    def is_leaving(self) -> bool:
+        return bool(self.member.retire) or self.name not in self.wanted.names
+
+    async def objects(self) -> MemberObjects:
+        return await MemberObjects.read(self.api, self.wanted, self.member)
+
+    async def objects_to_change(self) -> MemberObjects:
+        """Call this before every change: it also confirms the lock."""
+        found = await self.objects()
+        if self.hosts.before_change is not None:
+            await self.hosts.before_change()
+        if found.stranger:
+            raise HostFailed(self.name, f"{found.stranger} does not belong to {self.wanted.name}.")
+        return found
+
+    # Observing.
+
+    async def observe(self, files: Iterable[FileSpec]) -> HostObservation:
+        """If a shared object is missing, so is the file that stands for them."""
+        found, shared = await asyncio.gather(self.objects(), self.shared.read())
+        found = replace(found, stranger=found.stranger or self.shared.stranger_in(shared))
+        asked = [x for x in files if all(shared) or key_of(x.path) != pods.SERVICES_FILE]
+        modes = {file.path: file.mode for file in reversed(asked)}
+        texts = {file.path for file in asked if is_read_again(file.content)}
+        return await self._describe(found, modes, texts, log=False)
+
+    async def inspect(
+        self, texts: Sequence[str] = (), digests: Sequence[str] = (), *, log: bool = False
+    ) -> HostObservation:
+        modes = dict.fromkeys((*digests, *texts), 0o600)
+        return await self._describe(await self.objects(), modes, set(texts), log=log)
+
+    async def _describe(
+        self, found: MemberObjects, modes: Mapping[str, int], texts: set[str], *, log: bool
+    ) -> HostObservation:
+        pod = found.pod
+        is_silent = pod is not None and pod_facts.is_on_silent_node(pod)
+        if pod is not None and is_silent and not self.is_leaving:
+            raise self._silent_node(pod)
+        files = [
+            pod_facts.file_of(path, mode, content, with_text=path in texts)
+            for path, mode in modes.items()
+            if (content := found.content(path)) is not None
+        ]
+        wants_log = pod is not None and not is_silent and (log or not pod_facts.is_ready(pod))
+        lines = await self._log(pod, LOG_LINES) if wants_log else []
+        return pod_facts.observation_of(found, files, lines, await self._why_no_pod(found))
+
+    async def _log(self, pod: KubeObject | None, lines: int) -> list[str]:
+        text = pod_facts.last_ending(pod).get("message", "")
+        if text or pod_facts.runs(pod):
+            with suppress(KubeFailed):
+                text = await self.api.logs(
+                    self.namespace, self.pod_name, container=CONTAINER, lines=lines
+                )
+        return [line for line in text.splitlines() if not re.search(STACK, line)]
+
+    async def _why_no_pod(self, found: MemberObjects) -> str:
+        """Such as a quota, or a policy of the namespace."""
+        if found.pod is not None or found.stateful_set is None or not found.is_wanted_up:
+            return ""
+        about = f"involvedObject.uid={found.stateful_set['metadata']['uid']},reason=FailedCreate"
+        events: Sequence[KubeObject] = ()
+        with suppress(KubeFailed):
+            events = await self.api.list(EVENT, self.namespace, fields=about)
+        return f"Kubernetes refuses its pod: {events[-1].get('message')}" if events else ""
+
+    def _silent_node(self, pod: KubeObject) -> HostFailed:
+        return HostFailed(
+            self.name,
+            f"The node {pod['spec'].get('nodeName')} of {self.name} does not report to Kubernetes.",
+            why="So it is not known whether its etcd runs.",
+            remedy=Remedy(
+                "Start the node. If it is gone for good, replace the member:",
+                Command("member replace {}", plain_name(self.name)),
+            ),
+        )
+
+    async def read(self, path: str) -> bytes:
+        if (content := (await self.objects()).content(path)) is None:
+            raise FileNotFoundError(path)
+        return content
+
+    async def snapshot_index(self) -> int:
+        log = "\n".join(await self._log((await self.objects()).pod, SNAPSHOT_LINES))
+        return max(map(int, SAVED_SNAPSHOT.findall(log)), default=0)
+
+    def start_question(self) -> StartQuestion:
+        urls = {"initial-advertise-peer-urls": ",".join(self.member.advertise_peer_urls)}
+        data, where = self.member.paths.data, "the cluster file"
+        return StartQuestion(self.name, urls, data, LogSource(), self.member.host, where=where)
+
+    async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
+        raise self._no_shell()
+
+    def _no_shell(self) -> HostFailed:
+        return HostFailed(self.name, f"{self.name} runs in a pod, which has no shell.")
+
+    # Configuring.
+
+    async def configure(self, files: Sequence[FileToWrite], *, with_data: bool = False) -> None:
+        """The claim is created by `start`. The ConfigMap is written last, so what was interrupted
+        still differs from the cluster file."""
+        found = await self.objects_to_change()
+        keys = {key_of(x.path): x.data for x in files if found.is_secret(x.path)}
+        texts = {key_of(x.path): x.data.decode() for x in files if not found.is_secret(x.path)}
+        if text := texts.get(pods.STATEFUL_SET_FILE):
+            await require_image(self.api, found, json.loads(text)["spec"]["template"])
+            found = await self.objects_to_change()
+        if found.claim is not None and (text := texts.get(pods.CLAIM_FILE)):
+            size = json.loads(text)["resources"]["requests"]["storage"]
+            await self.claims.grow(found.claim, size)
+        if pods.SERVICES_FILE in texts:
+            await self.shared.write(at_least=len(self.wanted.members))
+        if keys:
+            await self._write_secret(found, keys)
+        if texts:
+            found = replace(found, settings={"data": data_of(found.settings) | texts})
+            if found.marked_ids and pod_facts.runs(found.pod):
+                await self._note_owner(found, *found.marked_ids)
+            else:
+                await self._write_settings(found)
+
+    def _head(self, kind: KubeKind, name: str) -> KubeObject:
+        return pods.head(self.wanted, kind.name, name, self.member.name)
+
+    async def _write_secret(self, found: MemberObjects, keys: Mapping[str, bytes]) -> None:
+        """The kubelet copies it into a pod within a minute or two, or when the pod changes."""
+        data = data_of(found.secret) | {k: base64.b64encode(v).decode() for k, v in keys.items()}
+        name = secret_name(self.wanted.name, plain_name(self.member.name))
+        await self.api.apply(self._head(SECRET, name) | {"data": data})
+        if found.pod is not None:
+            await self._patch_pod({"annotations": {REFRESH_ANNOTATION: f"{time.time():.3f}"}})
+
+    async def _write_settings(self, found: MemberObjects) -> None:
+        """With the values that the kubelet gives to etcd at its next start."""
+        data = data_of(found.settings)
+        if pods.BOOTSTRAP_FILE in data:
+            data |= found.document(pods.BOOTSTRAP_FILE)
+        data |= pods.GUARDED if found.must_have_data else {}
+        await self.api.apply(self._head(CONFIG_MAP, self.own_name) | {"data": data})
+
+    async def _patch_pod(self, metadata: KubeObject) -> None:
+        with suppress(KubeNotFound):
+            await self.api.patch(POD, self.namespace, self.pod_name, {"metadata": metadata})
+
+    async def before_voting(self, cluster_id: str, member_id: str) -> None:
+        await self._note_owner(await self.objects_to_change(), cluster_id, member_id)
+
+    async def _note_owner(self, found: MemberObjects, cluster_id: str, member_id: str) -> None:
+        """Turn on the guard. Only then does the member get clients, and count for the budget."""
+        claim, pod = found.claim, found.pod
+        if claim and pod and claim.name in claims_in(pod) and not claim.member_id:
+            found = replace(found, claim=await self.claims.note_owner(claim, cluster_id, member_id))
+        voter, stored = {VOTER_LABEL: "true"}, await self.objects_to_change()
+        if (guarded := data_of(stored.settings) | pods.GUARDED) != data_of(stored.settings):
+            await self.api.apply(self._head(CONFIG_MAP, self.own_name) | {"data": guarded})
+        await self._label_voter(found, voter)
+        # A new marker comes last: if this is interrupted, the next plan writes it again.
+        await self._write_settings(found)
+
+    async def _label_voter(self, found: MemberObjects, voter: dict[str, str]) -> None:
+        if found.stateful_set and not has_labels(found.stateful_set["spec"]["template"], voter):
+            change = {"spec": {"template": {"metadata": {"labels": voter}}}}
+            await self.api.patch(STATEFUL_SET, self.namespace, self.own_name, change)
+        if found.pod and not has_labels(found.pod, voter):
+            await self._patch_pod({"labels": voter})
+
+    async def previous(self, coming: FileToWrite) -> FileToWrite | None:
+        content = (await self.objects()).content(coming.path)
+        return None if content is None else replace(coming, data=content)
+
+    async def configured_run(self) -> LastRun | None:
+        template = (await self.objects()).document(pods.STATEFUL_SET_FILE)["spec"]["template"]
+        release = pod_facts.release_in(template)
+        return LastRun(release.value) if isinstance(release, Known) else None
+
+    # Running.
+
+    async def enable(self) -> None:
+        """`start` does that."""
+
+    async def start(self) -> None:
+        """A pod that has failed is made again: the kubelet would wait up to five minutes."""
+        found = await self.objects_to_change()
+        pod = found.pod
+        if pod and found.is_wanted_up and pod_facts.runs(pod) and not pod_facts.is_ending(pod):
+            return
+        found = await self._write_stateful_set(found)
+        has_failed = pod_facts.last_ending(pod) or pod_facts.obstacle_of(pod)
+        if pod is not None and not pod_facts.runs(pod) and (found.is_outdated or has_failed):
+            await self._delete(pod)
+            await self._wait_for_end(pod)
+
+    async def restart(self) -> None:
+        found = await self._write_stateful_set(await self.objects_to_change())
+        if (pod := found.pod) is None:
+            return
+        if pod_facts.is_ready(pod) and await self.shared.can_spare_one():
+            await self._evict(pod)
+        else:
+            await self._delete(pod)
+        await self._wait_for_end(pod)
+
+    async def _write_stateful_set(self, found: MemberObjects) -> MemberObjects:
+        """Returns when its controller knows the template, from which it makes the next pod."""
+        claim = await self._claim_to_start(found)
+        found = replace(found, claim=claim)
+        marked = len(found.marker.member_ids) if found.marker and not found.stateful_set else 0
+        await self.shared.write(at_least=marked, coming=self.own_name)
+        await self._write_settings(found)
+        document = found.document(pods.STATEFUL_SET_FILE)
+        template = document["spec"]["template"]
+        template["metadata"]["labels"][VOTER_LABEL] = str(found.must_have_data).lower()
+        template["metadata"]["annotations"][SETTINGS_ANNOTATION] = found.digest
+        template["spec"]["volumes"].append(pods.data_volume(claim.name))
+        pod_facts.container_of(template)["volumeMounts"].append(pods.data_mount(claim.directory))
+        document["spec"]["replicas"] = 1
+        written: KubeObject | None = await self.api.apply(document)
+        for _ in range(int(END_SECONDS / PAUSE_SECONDS) if found.pod else 0):
+            if written is None or is_observed(written):
+                break
+            await asyncio.sleep(PAUSE_SECONDS)
+            written = await self.api.get(STATEFUL_SET, self.namespace, self.own_name)
+        return replace(found, pod=await self.api.get(POD, self.namespace, self.pod_name))
+
+    async def _claim_to_start(self, found: MemberObjects) -> Claim:
+        if found.claim is None and found.must_have_data:
+            raise HostFailed(
+                self.name,
+                f"{self.name} has lost its volume, so it is not started.",
+                why="Without its own data, acknowledged writes could be lost.",
+                remedy=Remedy("Replace it:", Command("member replace {}", plain_name(self.name))),
+            )
+        claim = found.claim or await self.claims.create(ClaimState.CURRENT)
+        return claim if claim.has_run else await self.claims.activate(claim)
+
+    async def _delete(self, pod: KubeObject, *, force: bool = False) -> None:
+        with suppress(KubeConflict):  # its successor has the name already
+            uid = pod["metadata"]["uid"]
+            await self.api.delete(POD, self.namespace, self.pod_name, uid=uid, force=force)
+
+    async def _evict(self, pod: KubeObject) -> None:
+        """Through the budget, so that a drain cannot take another member at the same moment."""
+        for _ in range(int(BUDGET_SECONDS / PAUSE_SECONDS)):
+            try:
+                if await self.api.evict(self.namespace, self.pod_name, uid=pod["metadata"]["uid"]):
+                    return
+            except KubeConflict:
+                now = await self.api.get(POD, self.namespace, self.pod_name)
+                if not is_same(now, pod):
+                    return
+            await asyncio.sleep(PAUSE_SECONDS)
+        raise HostFailed(
+            self.name,
+            f"{self.name} was not restarted, because the disruption budget does not allow it.",
+            why="Too few other members are ready. Perhaps a node is being drained.",
+            remedy=Remedy(
+                "Run the same command again when all are ready. To see them:",
+                pods.pods_of(self.wanted).kubectl("get pods -o wide"),
+            ),
+        )
+
+    async def _wait_for_end(self, pod: KubeObject, *, may_force: bool = False) -> None:
+        for _ in range(int(END_SECONDS / PAUSE_SECONDS)):
+            now = await self.api.get(POD, self.namespace, self.pod_name)
+            if now is None or not is_same(now, pod):
+                return
+            if pod_facts.is_on_silent_node(now):
+                if not may_force:
+                    raise self._silent_node(now)
+                await self._delete(now, force=True)
+            await asyncio.sleep(PAUSE_SECONDS)
+        raise HostFailed(
+            self.name,
+            f"The pod of {self.name} has not ended within {END_SECONDS:.0f} s.",
+            remedy=Remedy(
+                "Find out why, then run the same command again:",
+                pods.pods_of(self.wanted).kubectl("describe pod {}", self.pod_name),
+            ),
+        )
+
+    async def stop(self, *, stay_down: bool = False) -> None:
+        """It always stays down. A pod on a silent node is given up only after its member was
+        removed: its etcd may still run, but no other member listens to it any more."""
+        if (await self.objects_to_change()).stateful_set is not None:
+            change = {"spec": {"replicas": 0}}
+            await self.api.patch(STATEFUL_SET, self.namespace, self.own_name, change)
+        for _ in range(int(END_SECONDS / PAUSE_SECONDS)):
+            found = await self.objects_to_change()
+            if found.pod is not None:
+                if found.stateful_set is None:
+                    await self._delete(found.pod)
+                await self._wait_for_end(found.pod, may_force=stay_down and self.is_leaving)
+            elif found.stateful_set is None or is_observed(found.stateful_set):
+                return
+            await asyncio.sleep(PAUSE_SECONDS)
+        raise HostFailed(self.name, f"Kubernetes does not act on statefulset/{self.own_name}.")
+
+    async def remove(self, files: tuple[str, ...]) -> None:
+        """The ConfigMap goes last, because it has the marker."""
+        found = await self.objects_to_change()
+        await self.api.delete(STATEFUL_SET, self.namespace, self.own_name)
+        await self.shared.after_removal()
+        if found.secret is not None:
+            await self.api.delete(SECRET, self.namespace, found.secret["metadata"]["name"])
+        await self.api.delete(CONFIG_MAP, self.namespace, self.own_name)
+
+    def standing_in(self, stand_in: StandIn) -> AbstractAsyncContextManager[None]:
+        raise self._no_shell()
+
+    # Its data.
+
+    async def set_aside(self, place: str, suffix: str) -> str:
+        await self.objects_to_change()
+        kept = await self.claims.set_aside(suffix)
+        return kept and f"pvc/{kept}"
+
+    async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
+        raise self._no_shell()
+
+    async def activate_data(self, mark: str) -> None:
+        raise self._no_shell()
+
+    async def copy_data(self, into: Path) -> None:
+        raise self._no_shell()
+
+    async def data_size(self) -> int:
+        raise self._no_shell()
+
+    async def v2_data(self) -> Known[str] | Absent | Unknown:
+        raise self._no_shell()
+
+    # Its place in the network. Without the ability `has_shell`, no plan probes it.
+
+    def listening(self, options: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
+        raise self._no_shell()
+
+    async def why_not_reached(self, url: MemberUrl, seconds: float) -> str | None:
+        return None
+
+    async def route_to(self, url: MemberUrl) -> str:
+        return str(url)
+
+
+def key_of(path: str) -> str:
+    return posixpath.basename(path)
+
+
+def is_same(now: KubeObject | None, before: KubeObject) -> bool:
+    return now is not None and now["metadata"]["uid"] == before["metadata"]["uid"]
+
+
+def is_observed(stateful_set: KubeObject) -> bool:
+    """Whether its controller has acted on its last change."""
+    seen = stateful_set.get("status", {}).get("observedGeneration", 0)
+    return bool(seen >= stateful_set["metadata"].get("generation", 0))

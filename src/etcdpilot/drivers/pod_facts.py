@@ -1,0 +1,201 @@
+"""Describes a member in a pod in the terms that the planner knows from hosts.
+
+Its image has no shell, so nothing looks at its disk. Its claim says whether it has run, and the
+guard says if the data is gone.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+
+from etcdpilot.drivers import host_facts
+from etcdpilot.drivers.pod_claims import claims_in
+from etcdpilot.drivers.pod_objects import MemberObjects, annotations_of
+from etcdpilot.kube.interface import KubeObject
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.spec.files import FileObservation
+from etcdpilot.model.spec.pods import CONTAINER, ClaimState, amount
+from etcdpilot.model.state.observation import (
+    DataObservation,
+    HostObservation,
+    Machine,
+    Process,
+    ServiceObservation,
+)
+from etcdpilot.model.state.pods import MemberPod
+from etcdpilot.rendering.pods import NO_DATA, RELEASE_ANNOTATION, pods_of
+
+IMAGE_FAILURES = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
+PASSING = ("ContainerCreating", "PodInitializing", "CrashLoopBackOff")  # the log explains a crash
+OVERDUE_SECONDS = 30.0  # after the end of its grace period, a kubelet has long ended a pod
+GUARD_SECONDS = 15.0  # in which etcd ends if it has no data
+
+
+def seconds_at(moment: str | None) -> float:
+    return datetime.fromisoformat(moment).timestamp() if moment else 0.0
+
+
+def container_of(pod: KubeObject) -> KubeObject:
+    """Admission may have added others."""
+    return next(each for each in pod["spec"]["containers"] if each["name"] == CONTAINER)
+
+
+def status_of(pod: KubeObject | None) -> KubeObject:
+    """Of the container of etcd; empty before the kubelet has seen it."""
+    statuses = (pod or {}).get("status", {}).get("containerStatuses") or ()
+    return next((each for each in statuses if each["name"] == CONTAINER), {})
+
+
+def condition(pod: KubeObject, kind: str) -> KubeObject:
+    conditions = pod.get("status", {}).get("conditions") or ()
+    return next((each for each in conditions if each["type"] == kind), {})
+
+
+def is_ending(pod: KubeObject) -> bool:
+    return "deletionTimestamp" in pod["metadata"]
+
+
+def is_ready(pod: KubeObject) -> bool:
+    return condition(pod, "Ready").get("status") == "True" and not is_ending(pod)
+
+
+def is_on_silent_node(pod: KubeObject) -> bool:
+    """Then its status is old, and its etcd may run or not. If a kubelet stops reporting, Kubernetes
+    takes back only the condition Ready."""
+    ready, containers = (condition(pod, x).get("status") for x in ("Ready", "ContainersReady"))
+    deadline = seconds_at(pod["metadata"].get("deletionTimestamp"))
+    is_overdue = 0 < deadline < time.time() - OVERDUE_SECONDS
+    return is_overdue or (ready == "False" and containers == "True" and not is_ending(pod))
+
+
+def last_ending(pod: KubeObject | None) -> KubeObject:
+    status = status_of(pod)
+    endings = (status.get(state, {}).get("terminated") for state in ("state", "lastState"))
+    return next(filter(None, endings), {})
+
+
+def is_kept_down(pod: KubeObject | None) -> bool:
+    """By the guard. Also in the moment in which the kubelet tries it again."""
+    if pod is None or is_ready(pod) or NO_DATA not in last_ending(pod).get("message", ""):
+        return False
+    running = status_of(pod)["state"].get("running")
+    return not running or time.time() - seconds_at(running.get("startedAt")) < GUARD_SECONDS
+
+
+def runs(pod: KubeObject | None) -> bool:
+    is_running = "running" in status_of(pod).get("state", {})
+    return pod is not None and is_running and not is_kept_down(pod) and not is_on_silent_node(pod)
+
+
+def waiting_of(pod: KubeObject | None) -> tuple[str, str]:
+    """Why its container does not run: the reason, and the message."""
+    waiting = status_of(pod).get("state", {}).get("waiting", {})
+    return waiting.get("reason", ""), waiting.get("message", "").rstrip(".")
+
+
+def obstacle_of(pod: KubeObject | None) -> str:
+    """What keeps Kubernetes from starting etcd at all, or empty."""
+    if pod is None:
+        return ""
+    scheduled = condition(pod, "PodScheduled")
+    if scheduled.get("status") == "False":
+        return f"no node can take its pod: {scheduled.get('message', '').rstrip('.')}"
+    reason, message = waiting_of(pod)
+    if reason in IMAGE_FAILURES:
+        return f"its image {container_of(pod)['image']} cannot be pulled: {message or reason}"
+    if reason and reason not in PASSING:
+        return f"its container cannot be created: {message or reason}"
+    ending = last_ending(pod).get("reason", "")
+    if ending in ("OOMKilled", "StartError") and not runs(pod):
+        return f"its container ended with {ending}"
+    return ""
+
+
+def process_of(pod: KubeObject | None) -> Process | None:
+    if pod is None or not runs(pod):
+        return None
+    container, started = container_of(pod), status_of(pod)["state"]["running"].get("startedAt")
+    executable, *arguments = container["command"] + container.get("args", [])
+    return Process(1, executable, tuple(arguments), (), seconds_at(started))
+
+
+def service_of(found: MemberObjects, log: Sequence[str]) -> ServiceObservation:
+    """As if the StatefulSet were a unit."""
+    pod = found.pod
+    if pod is not None and (is_ending(pod) or not found.is_wanted_up):
+        active = "deactivating"
+    elif runs(pod):
+        active = "active"
+    else:
+        active = "activating" if found.is_wanted_up else "inactive"
+    name = found.stateful_set["metadata"]["name"] if found.stateful_set else ""
+    return ServiceObservation(
+        fragment=name and f"statefulset/{name}",
+        enabled=found.is_wanted_up,
+        active=active,
+        result="" if runs(pod) else waiting_of(pod)[0] or last_ending(pod).get("reason", ""),
+        restarts=status_of(pod).get("restartCount", 0),
+        log_tail=tuple(log),
+    )
+
+
+def data_in(found: MemberObjects) -> DataObservation:
+    ready = (x.mark for x in found.claims if x.state is ClaimState.PREPARED and x.is_ready)
+    claim, prepared = found.claim, next(reversed(list(ready)), "")
+    if claim is None:
+        return DataObservation(False, False, False, 0, prepared=prepared)
+    is_mounted = found.pod is not None and claim.name in claims_in(found.pod)
+    if (is_mounted and is_kept_down(found.pod)) or (claim.is_going and not runs(found.pod)):
+        # Like a directory without its WAL, it is set aside for a new member.
+        return DataObservation(True, False, False, 0, prepared=prepared, lacks_wal=True)
+    return DataObservation(
+        True, claim.has_run, False, 0, claim.member_id, claim.cluster_id, prepared
+    )
+
+
+def release_in(pod: KubeObject) -> Known[Version] | Unknown:
+    """Of a pod, or of the template of one."""
+    try:
+        return Known(Version.parse(annotations_of(pod).get(RELEASE_ANNOTATION, "")))
+    except ValueError:
+        return Unknown("its pod does not name its release")
+
+
+def file_of(path: str, mode: int, content: bytes, *, with_text: bool) -> FileObservation:
+    text = content.decode(errors="replace") if with_text else ""
+    return FileObservation(path, mode, "", len(content), hashlib.sha256(content).hexdigest(), text)
+
+
+def observation_of(
+    found: MemberObjects, files: Iterable[FileObservation], log: Sequence[str], refusal: str
+) -> HostObservation:
+    """`refusal`: why Kubernetes has not created its pod."""
+    claim, pod, files = found.claim, found.pod, tuple(files)
+    size = claim.size if claim else pods_of(found.wanted).storage_size
+    template = found.stateful_set["spec"]["template"] if found.stateful_set else None
+    return HostObservation(
+        machine=Machine("", "", 0, 0, 0, time.time(), False, (), int(amount(size))),
+        files=files,
+        certificates=tuple(host_facts.certificates(files)),
+        binary=release_in(template) if template else Absent(),
+        service=service_of(found, log),
+        process=process_of(pod),
+        data=data_in(found),
+        marker=host_facts.marker(files, found.member.paths.marker),
+        busy_ports=(),
+        pod=MemberPod(
+            claim=claim.name if claim else "",
+            size=claim.size if claim else "",
+            capacity=claim.capacity if claim else "",
+            storage_class=claim.document["spec"].get("storageClassName", "") if claim else "",
+            is_claim_going=claim is not None and claim.is_going,
+            node=pod["spec"].get("nodeName", "") if pod else "",
+            obstacle=refusal or obstacle_of(pod),
+            is_outdated=found.is_outdated,
+            stranger=found.stranger,
+        ),
+    )

@@ -1,0 +1,84 @@
+"""Tries a new image of etcd on the node of a member, while that still runs the old one.
+
+No member then stops for an image that is missing, and none waits for a download while it is down.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+from etcdpilot.drivers import pod_facts
+from etcdpilot.drivers.pod_objects import MemberObjects, annotations_of
+from etcdpilot.kube.errors import KubeFailed, KubeForbidden
+from etcdpilot.kube.interface import POD, KubeApi, KubeObject
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.pods import CONTAINER
+from etcdpilot.rendering.pods import RELEASE_ANNOTATION, head, pods_of
+
+PULL_SECONDS, PAUSE_SECONDS = 600, 0.25
+AMOUNTS = {"cpu": "100m", "memory": "64Mi"}  # a quota may demand them
+
+
+async def require_image(api: KubeApi, found: MemberObjects, template: KubeObject) -> None:
+    """`template`: of its next pod. HostFailed if its image cannot be pulled, or has another
+    release. If the trial cannot run, the restart will show it."""
+    pod, image = found.pod, pod_facts.container_of(template)["image"]
+    if pod is None or not pod_facts.runs(pod) or pod_facts.container_of(pod)["image"] == image:
+        return
+    namespace, name = pods_of(found.wanted).namespace, f"{pod['metadata']['name']}-image"
+    await api.delete(POD, namespace, name, force=True)  # of an interrupted command
+    try:
+        await api.create(trial_pod(found, name, pod["spec"]["nodeName"], template))
+    except KubeForbidden:
+        return
+    try:
+        why = await why_unusable(api, namespace, name, annotations_of(template)[RELEASE_ANNOTATION])
+    finally:
+        with suppress(KubeFailed):
+            await api.delete(POD, namespace, name, force=True)
+    if why:
+        before, release = (annotations_of(each).get(RELEASE_ANNOTATION) for each in (pod, template))
+        back = Remedy("To stay with the release that it runs:", Command("upgrade {}", before))
+        raise HostFailed(
+            found.member.name,
+            f"{found.member.name} cannot use the image {image}. It keeps running as before.",
+            why=f"{why}.",
+            remedy=Remedy(
+                "Make the image available, or correct `image` and `pull-secrets` in the cluster file. "
+                "Then run the same command again.",
+                back if before != release else "",
+            ),
+        )
+
+
+def trial_pod(found: MemberObjects, name: str, node: str, template: KubeObject) -> KubeObject:
+    spec, etcd = template["spec"], pod_facts.container_of(template)
+    kept = ("name", "image", "imagePullPolicy", "command", "securityContext")
+    container = {key: etcd[key] for key in kept} | {
+        "args": ["--version"],
+        "resources": {"requests": AMOUNTS, "limits": AMOUNTS},
+    }
+    basics = {key: value for key, value in spec.items() if key not in ("affinity", "volumes")}
+    own = {"nodeName": node, "restartPolicy": "Never", "activeDeadlineSeconds": PULL_SECONDS}
+    return head(found.wanted, POD.name, name) | {"spec": basics | own | {"containers": [container]}}
+
+
+async def why_unusable(api: KubeApi, namespace: str, name: str, release: str) -> str:
+    for _ in range(int(PULL_SECONDS / PAUSE_SECONDS)):
+        pod = await api.get(POD, namespace, name)
+        reason, message = pod_facts.waiting_of(pod)
+        ending = pod_facts.last_ending(pod)
+        if reason in pod_facts.IMAGE_FAILURES:
+            return f"Its node cannot pull it: {message or reason}"
+        if ending.get("reason") == "StartError":
+            return f"Its etcd does not start: {ending.get('message', '').rstrip('.')}"
+        if ending.get("reason") == "Completed":
+            said = (await api.logs(namespace, name, container=CONTAINER)).splitlines()
+            found = next((x.split()[-1] for x in said if x.startswith("etcd Version:")), release)
+            return "" if found == release else f"It contains etcd {found}, not {release}"
+        if pod is None or ending or pod.get("status", {}).get("phase") == "Failed":
+            return ""
+        await asyncio.sleep(PAUSE_SECONDS)
+    return f"Its node has not pulled it within {PULL_SECONDS} s"

@@ -1,0 +1,145 @@
+"""The objects of one member in Kubernetes, as they are now."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hashlib
+import json
+import posixpath
+from dataclasses import dataclass
+
+from etcdpilot.drivers.pod_claims import Claim, Claims
+from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeApi, KubeObject
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.pods import (
+    CLUSTER_LABEL,
+    GROUP,
+    MEMBER_LABEL,
+    object_name,
+    pod_name,
+    secret_name,
+)
+from etcdpilot.model.state.observation import Marker
+from etcdpilot.rendering.marker import read_marker
+from etcdpilot.rendering.pods import STATEFUL_SET_FILE, pods_of
+
+SETTINGS_ANNOTATION = f"{GROUP}/settings"  # of a pod: the digest of what it was made from
+
+
+@dataclass(frozen=True)
+class MemberObjects:
+    """None for those that are missing, or that belong to something else: see `stranger`."""
+
+    wanted: ClusterSpec
+    member: MemberSpec
+    settings: KubeObject | None
+    secret: KubeObject | None
+    stateful_set: KubeObject | None
+    pod: KubeObject | None
+    claims: tuple[Claim, ...]
+    claim: Claim | None  # the current one
+    stranger: str
+
+    @classmethod
+    async def read(cls, api: KubeApi, wanted: ClusterSpec, member: MemberSpec) -> MemberObjects:
+        cluster, name = wanted.name, plain_name(member.name)
+        places = (
+            (CONFIG_MAP, object_name(cluster, name)),
+            (SECRET, secret_name(cluster, name)),
+            (STATEFUL_SET, object_name(cluster, name)),
+            (POD, pod_name(cluster, name)),
+        )
+        getting = (api.get(kind, pods_of(wanted).namespace, called) for kind, called in places)
+        found, claims = await asyncio.gather(
+            asyncio.gather(*getting), Claims(api, wanted, member).all()
+        )
+        own = {CLUSTER_LABEL: cluster, MEMBER_LABEL: name}
+        strangers = [each for each in found if each and not has_labels(each, own)]
+        settings, secret, stateful_set, pod = (None if x in strangers else x for x in found)
+        stranger = reference(strangers[0]) if strangers else ""
+        current = Claim.current_of(claims)
+        return cls(wanted, member, settings, secret, stateful_set, pod, claims, current, stranger)
+
+    def is_secret(self, path: str) -> bool:
+        return posixpath.dirname(path) == self.member.paths.tls
+
+    def content(self, path: str) -> bytes | None:
+        """Of one of its files."""
+        key = posixpath.basename(path)
+        if self.is_secret(path):
+            encoded = data_of(self.secret).get(key)
+            return None if encoded is None else base64.b64decode(encoded)
+        is_ours = posixpath.dirname(path) == self.member.paths.config
+        text = data_of(self.settings).get(key) if is_ours else None
+        return None if text is None else text.encode()
+
+    def document(self, name: str) -> KubeObject:
+        """One of the files of `rendering/pods.py`. HostFailed if it is missing or damaged."""
+        try:
+            document: KubeObject = json.loads(data_of(self.settings)[name])
+        except (KeyError, ValueError):
+            place = object_name(self.wanted.name, plain_name(self.member.name))
+            raise HostFailed(
+                self.member.name, f"{name} in configmap/{place} is missing or damaged."
+            ) from None
+        return document
+
+    @property
+    def marker(self) -> Marker | None:
+        try:
+            return read_marker((self.content(self.member.paths.marker) or b"").decode())
+        except ValueError:
+            return None
+
+    @property
+    def marked_ids(self) -> tuple[str, str] | None:
+        """Of the cluster and the member, if its marker says that it has run."""
+        marker = self.marker
+        own = dict(marker.member_ids).get(marker.member) if marker else None
+        return (marker.cluster_id, own) if marker and marker.cluster_id and own else None
+
+    @property
+    def must_have_data(self) -> bool:
+        """Whether it may have voted, so that it must never start empty."""
+        return self.marked_ids is not None or bool(self.claim and self.claim.member_id)
+
+    @property
+    def digest(self) -> str:
+        """Of all that a pod reads only when it starts."""
+        files = self.wanted.certificate_paths(self.member)
+        authorities = (files.client_ca, files.peer_ca) if self.wanted.encrypted else ()
+        paths = (f"{self.member.paths.config}/{STATEFUL_SET_FILE}", *authorities)
+        claim = self.claim.directory.encode() if self.claim else b""
+        contents = (claim, *(self.content(path) or b"" for path in paths))
+        return hashlib.sha256(b"\0".join(contents)).hexdigest()[:32]
+
+    @property
+    def is_outdated(self) -> bool:
+        return (
+            self.pod is not None
+            and annotations_of(self.pod).get(SETTINGS_ANNOTATION) != self.digest
+        )
+
+    @property
+    def is_wanted_up(self) -> bool:
+        return self.stateful_set is not None and bool(self.stateful_set["spec"].get("replicas"))
+
+
+def data_of(document: KubeObject | None) -> dict[str, str]:
+    return dict((document or {}).get("data") or {})
+
+
+def annotations_of(document: KubeObject) -> dict[str, str]:
+    return dict(document["metadata"].get("annotations") or {})
+
+
+def has_labels(document: KubeObject, labels: dict[str, str]) -> bool:
+    return labels.items() <= (document["metadata"].get("labels") or {}).items()
+
+
+def reference(document: KubeObject) -> str:
+    """As kubectl takes it."""
+    return f"{document['kind'].lower()}/{document['metadata']['name']}"

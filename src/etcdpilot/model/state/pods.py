@@ -1,0 +1,20 @@
+"""What Kubernetes says about a member in a pod, beyond what a host would."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class MemberPod:
+    """Texts are empty if there is no such object."""
+
+    claim: str = ""
+    size: str = ""  # that the claim requests
+    capacity: str = ""  # that its volume has
+    storage_class: str = ""
+    is_claim_going: bool = False  # it or its volume was deleted
+    node: str = ""
+    obstacle: str = ""  # what keeps Kubernetes from starting etcd, without a full stop
+    is_outdated: bool = False  # its pod was made from other settings or CAs than the stored ones
+    stranger: str = ""  # an object with one of its names that belongs to something else

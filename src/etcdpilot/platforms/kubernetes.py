@@ -1,0 +1,184 @@
+"""Members in pods. Each has a StatefulSet of its own, which is to it what a unit is on a host."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.files import FileSpec, Text
+from etcdpilot.model.spec.pods import (
+    DATA_LABEL,
+    ClaimState,
+    amount,
+    claim_name,
+    member_selector,
+    object_name,
+    pod_name,
+)
+from etcdpilot.model.state.last_run import LastRun
+from etcdpilot.model.state.observation import HostObservation
+from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.platforms.interface import Platform
+from etcdpilot.rendering import pods
+from etcdpilot.rendering.options import Options
+from etcdpilot.rendering.running import options_in_force
+
+
+class MemberPods(Platform):
+    def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
+        documents = {
+            pods.STATEFUL_SET_FILE: pods.stateful_set(self.wanted, member, options),
+            pods.SERVICES_FILE: {
+                each["metadata"]["name"]: each["spec"] for each in pods.services(self.wanted)
+            },
+            pods.CLAIM_FILE: pods.claim_spec(self.wanted),
+            pods.BOOTSTRAP_FILE: {name: options[name] for name in pods.BOOTSTRAP},
+        }
+        return tuple(
+            FileSpec(f"{member.paths.config}/{name}", 0o644, "", Text(pods.as_text(document)))
+            for name, document in documents.items()
+        )
+
+    def guard_files(self, member: MemberSpec) -> tuple[FileSpec, ...]:
+        """etcd itself is the guard: see `rendering.pods.GUARDED`."""
+        return ()
+
+    def backup_timer(self, member: MemberSpec) -> None:
+        return None
+
+    def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
+        return tuple(file.path for file in files)
+
+    def data_place(self, member: MemberSpec) -> str:
+        """Which generation it is depends on the claims that exist."""
+        return f"pvc/{claim_name(self.wanted.name, plain_name(member.name), '*')}"
+
+    def marker_place(self, member: MemberSpec) -> str:
+        return f"configmap/{self.name_of(member)}"
+
+    def name_of(self, member: MemberSpec) -> str:
+        return object_name(self.wanted.name, plain_name(member.name))
+
+    def as_last_run(self, member: MemberSpec, run: LastRun) -> MemberSpec:
+        """The image follows from the release."""
+        return member
+
+    def binaries_in(self, text: str) -> str:
+        return ""
+
+    def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
+        return ""
+
+    def comparable_options(
+        self, member: MemberSpec, host: HostObservation, wanted: Options
+    ) -> dict[str, str]:
+        return options_in_force(host)
+
+    def has_reached_etcd(self, host: HostObservation) -> bool:
+        return True
+
+    def outdated_binary(self, host: HostObservation) -> str:
+        return ""
+
+    def outdated_service(
+        self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
+    ) -> str:
+        if any(posixpath.basename(file.path) == pods.STATEFUL_SET_FILE for file in changed):
+            return "its pod changes"
+        if host.pod is not None and host.pod.is_outdated:
+            return "its pod is older than its settings or its trusted authorities"
+        return ""
+
+    def has_service(self, host: HostObservation) -> bool:
+        return host.runs or bool(host.service.fragment)
+
+    def has_our_service(self, member: MemberSpec, host: HostObservation) -> bool:
+        """Only objects with the labels of this member are observed."""
+        return self.has_service(host)
+
+    def has_foreign_service(
+        self, member: MemberSpec, host: HostObservation, recorded: RecordedState
+    ) -> bool:
+        return host.pod is not None and bool(host.pod.stranger)
+
+    def started_by_hand(self, host: HostObservation) -> int:
+        return 0
+
+    def is_same_place(self, one: MemberSpec, other: MemberSpec) -> bool:
+        return one.host == other.host
+
+    def needs_freeing(self, former: MemberSpec) -> bool:
+        return not any(self.is_same_place(former, member) for member in self.wanted.members)
+
+    def occupation(self, inputs: PlanningInput) -> None:
+        """A pod shares no ports and no directories."""
+        return
+
+    def start_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        if host.pod is not None and host.pod.stranger:
+            yield Refusal(
+                f"{member.name} needs the name of {host.pod.stranger}, which belongs to something else.",
+                f"It does not have the labels of {self.wanted.name}. Nothing was changed.",
+                "Choose another name or another namespace in the cluster file.",
+                "I24",
+                members=(member.name,),
+            )
+
+    def option_refusals(
+        self, member: MemberSpec, host: HostObservation, options: Options
+    ) -> Iterator[Refusal]:
+        return iter(())
+
+    def stop_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        return iter(())
+
+    def removal_refusals(
+        self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
+    ) -> Iterator[Refusal]:
+        return iter(())
+
+    def place_warnings(self, member: MemberSpec, host: HostObservation) -> Iterator[Advice]:
+        """A volume can only grow, and Kubernetes may take its time for that."""
+        wanted, pod = pods.pods_of(self.wanted), host.pod
+        if pod is None or not pod.claim or member.retire:
+            return
+        replace = Remedy(
+            "Only a new volume gets it:",
+            Command("member replace {} --allow-reduced-redundancy", member.name),
+        )
+        if pod.is_claim_going and host.runs:
+            yield Remedy(
+                f"{pod.claim} was deleted, so {member.name} loses its data when its pod ends. Replace it:",
+                Command("member replace {} --allow-reduced-redundancy", member.name),
+            )
+        elif wanted.storage_class not in ("", pod.storage_class):
+            yield f"{pod.claim} cannot change to the class {wanted.storage_class}. " + replace
+        elif amount(wanted.storage_size) < amount(pod.size):
+            yield f"{pod.claim} cannot shrink from {pod.size} to {wanted.storage_size}. " + replace
+        elif pod.capacity and amount(pod.capacity) < amount(pod.size):
+            yield Remedy(
+                f"{pod.claim} has not grown from {pod.capacity} to {pod.size} yet. Some volumes grow only "
+                "when their member restarts. To see why:",
+                wanted.kubectl("describe pvc {}", pod.claim),
+            )
+
+    def log_command(self, member: MemberSpec) -> Command:
+        pod = pod_name(self.wanted.name, plain_name(member.name))
+        return pods.pods_of(self.wanted).kubectl("logs {}", pod)
+
+    def stop_command(self, member: MemberSpec, host: HostObservation) -> Command:
+        kubectl = pods.pods_of(self.wanted).kubectl
+        return kubectl("scale statefulset {} --replicas 0", self.name_of(member))
+
+    def set_aside_command(self, member: MemberSpec) -> Command:
+        own = member_selector(self.wanted.name, plain_name(member.name))
+        aside = f"{DATA_LABEL}={ClaimState.ASIDE.value}"
+        return pods.pods_of(self.wanted).kubectl("label pvc -l {} {} --overwrite", own, aside)
