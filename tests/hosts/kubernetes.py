@@ -91,7 +91,7 @@ def run_as_pods(hosts: Sequence[Host], *more: str) -> None:
 
 
 def is_ready(host: Host) -> bool:
-    return not host.run(f"SINCE=0\n{CHECK_API_SERVER.format(port=6443)}", check=False).returncode
+    return not host.run(f"SINCE=0\n{CHECK_API_SERVER}", check=False).returncode
 
 
 @contextmanager

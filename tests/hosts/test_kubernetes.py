@@ -37,7 +37,8 @@ def test_api_servers_follow_changes_of_members_users_and_authorities_one_after_t
     files = dict(zip(servers, (UNIT, MANIFEST), strict=True))
     as_service, as_pod = servers
     install([as_service])
-    words = " \\\n  ".join(command(as_service, ["https://127.0.0.1:2379"]))
+    only_there = f"--bind-address={as_service.address}"
+    words = " \\\n  ".join((*command(as_service, ["https://127.0.0.1:2379"]), only_there))
     # Without this limit, it would wait for a minute until the watches of its clients end.
     unit = f"[Service]\nTimeoutStopSec=2\nExecStart={words}\n"
     as_service.write_offline(UNIT.removeprefix("/"), unit)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import ssl
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -79,6 +80,27 @@ def trusted_by_apisix(file: Path) -> Path:
 
 def apply(cluster: Cluster) -> None:
     cluster.run("apply", "--yes")
+    assert "Nothing to do" in cluster.run("apply", "--yes").out
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to give files to other users")
+@pytest.mark.parametrize(
+    ("more", "user"), [("", "nobody"), ("nginx_config: {user: daemon daemon}\n", "daemon")]
+)
+def test_the_workers_of_apisix_can_read_their_key_and_verify_the_members(
+    cluster, folder, more: str, user: str
+):
+    """The key belongs to root before. nginx lets OpenSSL compare the name as Python does here."""
+    file = use(cluster, "apisix", folder, APISIX.format(trust="", folder=folder) + more)
+    cluster.run("apply", "--yes")
+    etcd = yaml.safe_load(file.read_text())["deployment"]["etcd"]
+    key = Path(etcd["tls"]["key"])
+    assert (key.owner(), key.stat().st_mode & 0o777) == (user, 0o600)
+    context = ssl.create_default_context(cafile=trusted_by_apisix(file))
+    context.load_cert_chain(etcd["tls"]["cert"], key)
+    assert etcd["tls"]["sni"] == "localhost"
+    with socket.create_connection(("127.0.0.1", cluster.ports[0][0]), timeout=30) as plain:
+        context.wrap_socket(plain, server_hostname=etcd["tls"]["sni"]).close()
     assert "Nothing to do" in cluster.run("apply", "--yes").out
 
 

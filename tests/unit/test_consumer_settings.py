@@ -13,7 +13,7 @@ from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.rendering.consumer_commands import check_command
 from etcdpilot.rendering.consumer_settings import from_template, read_settings, with_settings
-from etcdpilot.rendering.consumers import ConsumerAccess
+from etcdpilot.rendering.consumers import ConsumerAccess, consumer_lines
 
 NEW = ("https://10.0.1.11:2379", "https://10.0.1.12:2379", "https://10.0.1.13:2379")
 ACCESS = ConsumerAccess(NEW, "/pki/ca.crt", "/pki/etcd.crt", "/pki/etcd.key")
@@ -93,7 +93,11 @@ FILES = [
     (Program.PATRONI, "etcd3: {host: '10.0.1.10:2379'}\n"),
     (Program.PATRONI, "etcd3:\n  hosts: 10.0.1.10:2379,10.0.1.11:2379\n"),
     (Program.PATRONI, "etcd3: {hosts: [10.0.1.10:2379, 10.0.1.11:2379]}\n"),
+    (Program.PATRONI, "etcd3:\n  url: http://10.0.1.10:2379\nscope: main\n"),
+    (Program.PATRONI, "\ufeffscope: main\r\netcd3:\r\n  hosts: [10.0.1.10]\r\n"),
+    (Program.KUBE_APISERVER, '{"command": [\n  "--etcd-servers=http://a:2379"\n]}'),
     (Program.COREDNS, COREFILE),
+    (Program.COREDNS, COREFILE.replace("etcd {", "etcd {  # names").replace("\n", "\r\n")),
     (Program.APISIX, APISIX),
     (Program.FLANNEL, "ExecStart=/opt/flanneld -etcd-endpoints=http://a:2379 -iface=eth0\n"),
     (Program.FLANNEL, 'FLANNELD_ETCD_ENDPOINTS="http://a:2379"\nFLANNELD_IFACE=eth0\n'),
@@ -127,6 +131,57 @@ def test_patroni_keeps_its_user_and_the_comment_in_the_same_section():
     section = yaml.safe_load(after)["etcd3"]
     assert section["username"] == "patroni" and section["protocol"] == "https"
     assert "  # the three machines of the second rack\n" in after
+
+
+@pytest.mark.parametrize(
+    "old",
+    [
+        "url: http://pg:secret@10.0.1.10:2379",
+        "proxy: http://pg:secret@localhost:23790",
+        "srv: example.org, srv_suffix: a, username: pg, password: secret",
+        "host: 10.0.1.10, port: 4001, username: pg, password: secret",
+        f"discovery_srv: example.org, hosts: '{','.join(url[8:] for url in NEW)}', protocol: https, "
+        "username: pg, password: secret",
+    ],
+)
+def test_patroni_keeps_no_setting_that_would_win_over_its_hosts(old: str):
+    after = with_settings(Program.PATRONI, f"etcd3: {{{old}}}\n", ConsumerAccess(NEW))
+    section = yaml.safe_load(after)["etcd3"]
+    assert set(section) == {"hosts", "protocol", "username", "password"}
+    assert read_settings(Program.PATRONI, after) == ConsumerAccess(
+        NEW, user="pg", password="secret"
+    )
+
+
+def test_a_setting_of_patroni_that_comes_from_an_alias_is_not_left_in_force():
+    text = "base: &base {url: 'http://a:2379'}\netcd3:\n  <<: *base\n  username: pg\n"
+    with pytest.raises(ValueError, match="url cannot be removed"):
+        with_settings(Program.PATRONI, text, ACCESS)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "command:\n- kube-apiserver\n- --etcd-servers=http://a:2379\n",
+        "command:\r\n  - kube-apiserver\r\n  - '--etcd-servers=http://a:2379'",
+        '{"command": ["kube-apiserver", "--etcd-servers=http://a:2379"]}',
+        '{"command": [\n "kube-apiserver",\n "--etcd-servers=http://a:2379"\n]}',
+    ],
+)
+def test_each_option_in_a_manifest_is_an_item_of_its_own(text: str):
+    _, *options = yaml.safe_load(with_settings(Program.KUBE_APISERVER, text, ACCESS))["command"]
+    assert sorted(options) == sorted(consumer_lines(Program.KUBE_APISERVER, ACCESS))
+
+
+def test_flannel_gets_variables_that_it_reads_and_those_of_its_unit_stay_right():
+    text = 'FLANNEL_ETCD_ENDPOINTS="http://a:2379"\nFLANNEL_ETCD_CAFILE="/old.crt"\n'
+    assert set(with_settings(Program.FLANNEL, text, ACCESS).splitlines()) == {
+        f'FLANNEL_ETCD_ENDPOINTS="{",".join(NEW)}"',
+        'FLANNEL_ETCD_CAFILE="/pki/ca.crt"',
+        'FLANNELD_ETCD_CAFILE="/pki/ca.crt"',
+        'FLANNELD_ETCD_CERTFILE="/pki/etcd.crt"',
+        'FLANNELD_ETCD_KEYFILE="/pki/etcd.key"',
+    }
 
 
 def test_a_changed_option_keeps_the_continued_command_line_intact():
@@ -163,20 +218,20 @@ def patroni(check: str = "") -> ConsumerSpec:
 
 def test_patroni_is_checked_at_its_configured_address():
     command = check_command(patroni(), PATRONI)
-    assert "python3 -I - http://127.0.0.1:8008/patroni <<" in command
-    compile(command.partition("\n")[2].removesuffix("END"), "check", "exec")
+    assert '"address": "127.0.0.1:8008"' in command
     assert check_command(patroni(check="true"), PATRONI) == "true"
 
 
 def test_patroni_is_checked_at_its_usual_address_if_its_settings_are_not_valid_yaml():
-    assert "http://127.0.0.1:8008/patroni" in check_command(patroni(), "restapi: {")
+    assert "127.0.0.1:8008" in check_command(patroni(), "restapi: {")
 
 
-def test_text_in_the_settings_of_patroni_is_not_run_as_a_command():
+def test_text_in_the_settings_of_patroni_is_not_run_as_a_command(tmp_path: Path):
     """The user of Patroni may be able to edit them, and the check runs as root."""
-    settings = "restapi: {listen: '127.0.0.1; touch /tmp/x:8008'}"
-    command = check_command(patroni(), settings).splitlines()[0]
-    assert "'http://127.0.0.1; touch /tmp/x:8008/patroni'" in command
+    settings = """restapi: {listen: "127.0.0.1'; touch x; ':1"}"""
+    command = ["sh", "-c", check_command(patroni(), settings)]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert "Patroni does not answer" in done.stderr and not list(tmp_path.iterdir())
 
 
 @pytest.mark.parametrize("program", [Program.PATRONI, Program.APISIX])
@@ -195,7 +250,7 @@ def test_a_new_password_is_written_correctly_between_the_quotes_of_the_old_one(q
 
 def test_text_in_the_settings_of_an_api_server_is_not_run_as_a_command():
     server = replace(patroni(), program=Program.KUBE_APISERVER)
-    assert "127.0.0.1:7443/readyz" in check_command(server, "--secure-port=7443")
+    assert "touch" not in check_command(server, "--etcd-servers=http://$(touch${IFS}x):2379")
     assert "touch" not in check_command(server, "--secure-port=$(touch${IFS}/tmp/x)")
 
 

@@ -41,6 +41,8 @@ WRONG = [
     ({"Network": "10.0.0.0/16", "SubnetMax": "10.0.0.7"}, "boundary"),
     ({"Network": "10.0.0.0/16", "SubnetMin": "10.0.9.0", "SubnetMax": "10.0.3.0"}, "no subnet"),
     ({"Network": "10.0.0.0/16", "Backend": {"Type": "vxlam"}}, "no backend"),
+    ({"Network": "10.0.0.0/16", "Backend": {"Type": "gce"}}, "no longer has"),
+    ({"Network": "10.0.0.0/16", "Backend": {"VNI": 1}}, "it is missing"),
     ({"Network": "10.0.0.0/16", "Backend": "vxlan"}, "an object"),
     ({"Network": "10.0.0.0/16", "SubnetLen": "24"}, "number of bits"),
     ({"EnableIPv4": False, "EnableIPv6": True, "IPv6Network": "fc00::/125"}, "too small"),

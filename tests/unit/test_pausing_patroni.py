@@ -43,7 +43,7 @@ pause) [ ! -e "$HERE/broken" ] || { echo 'Failed: status code=401'; exit; }; ech
 resume) echo 'ttl: 30' >"$HERE/config" ;;
 esac""",
 }
-SYSTEM_TOOLS = "base64 cat chmod chown date dd dirname env grep mkdir mv pwd rm rmdir sed sha256sum stat sync wc"
+SYSTEM_TOOLS = "base64 cat chmod chown date dd dirname env grep mkdir mv pwd rm rmdir sed sha256sum stat sync timeout wc"
 RECORDED = RecordedState("token", "c1", (), formed=True)
 PATRONI = ConsumerSpec(
     "db",

@@ -9,19 +9,31 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.certificates import files_of
+from etcdpilot.applying.consumer_checks import AGAIN_SECONDS, until_it_works
+from etcdpilot.applying.failover import pause
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, StalePlanError
-from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
-from etcdpilot.model.spec.files import FileToWrite, LeafCertificate
-from etcdpilot.model.steps.consumer_steps import UpdateConsumer, UpdateKubeadm
+from etcdpilot.model.spec.consumers import (
+    RELOAD_NEEDED,
+    RESTART_NEEDED,
+    ConsumerObservation,
+    ConsumerSpec,
+)
+from etcdpilot.model.spec.files import FileToWrite, LeafCertificate, LeafKey
+from etcdpilot.model.steps.consumer_steps import PauseFailover, UpdateConsumer, UpdateKubeadm
 from etcdpilot.observing.consumer_files import look_at_files, read_template
-from etcdpilot.rendering.consumer_commands import check_command, reload_command, stopped_command
+from etcdpilot.rendering.consumer_commands import (
+    check_after_update,
+    reload_command,
+    stopped_command,
+)
 from etcdpilot.rendering.consumer_copies import copy_of, is_of_user, new_record
 from etcdpilot.rendering.consumer_files import known_authorities, password_user, trust_file
 from etcdpilot.rendering.consumer_settings import from_template, with_settings
 from etcdpilot.rendering.consumer_trust import combined_text
 from etcdpilot.rendering.consumers import ConsumerAccess
+from etcdpilot.rendering.patroni_commands import may_restart_command, restart_command
 from etcdpilot.state.clients import forget_clients
 from etcdpilot.state.records import ISSUED
 from etcdpilot.state.rotation import all_authorities
@@ -30,9 +42,7 @@ from etcdpilot.state.users import provide_password
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
-WORKS_SECONDS = 180.0
-AGAIN_SECONDS = 0.5
-WAITING = b"etcdpilot has written new files, and the program has not read them yet.\n"
+PAUSED_SECONDS = 30.0  # Patroni looks for a pause every 10 s
 
 
 async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[str]:
@@ -46,30 +56,74 @@ async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[st
         observed = await look_at_files(consumer, host)
         files = [with_other_authorities(file, step, consumer, observed, context) for file in files]
         replaced = replaced_certificates(step, observed)
-        there = observed.file(consumer.file)
-        settings = there.text if there else ""
+        settings = observed.text(consumer.file)
         access = access_in(step, consumer, context)
         changed = tuple(changed_settings(access, consumer, settings))
-        waiting = FileToWrite(consumer.waiting, 0o644, "", WAITING)
+        note = RESTART_NEEDED if step.restarts else RELOAD_NEEDED
+        waiting = FileToWrite(consumer.waiting, 0o644, "", note.encode())
         new = (*files, *changed)
         of_user = (file.path for file in new if is_of_user(file.path, consumer, observed))
         await host.keep_copies({path: copy_of(path) for path in of_user})
         record = new_record(new, consumer, observed)
         await host.write([*([waiting] if step.reloads else []), record, *new])
+        await give_key_to_reader(step, observed, host)
         forget_clients(context.state, replaced)
         if not step.reloads:
             return
         if not await host.why_not(stopped_command(consumer)):
             await host.remove(consumer.waiting)
             return
+        settings = changed[0].data.decode(errors="surrogateescape") if changed else settings
+        if step.restarts and consumer.pauses:
+            async for why in until_it_may_restart(consumer, host, settings, context):
+                yield why
         since = await host.clock()
         yield f"{consumer.title} reads its new settings"
-        command = reload_command(consumer, settings_changed=bool(changed))
-        await host.do("reloading it", command)
-        check = f"export SINCE={since}\n{check_command(consumer, settings)}"
-        async for why in until_it_works(consumer, host, check, context):
+        if step.restarts:
+            await host.do("restarting it", restart_command(consumer))
+        else:
+            await host.do("reloading it", reload_command(consumer, settings_changed=bool(changed)))
+        check = check_after_update(consumer, settings, restarted=step.restarts)
+        async for why in until_it_works(consumer, host, f"export SINCE={since}\n{check}", context):
             yield why
         await host.remove(consumer.waiting)
+
+
+async def give_key_to_reader(
+    step: UpdateConsumer, observed: ConsumerObservation, host: ConsumerHost
+) -> None:
+    """A file that is replaced keeps its owner, unless the plan has found that to be wrong."""
+    for file in step.files:
+        there = observed.file(file.path)
+        is_for_reader = isinstance(file.content, LeafKey) and file.owner == observed.reader
+        if observed.reader and is_for_reader and there and there.owner != file.owner:
+            await host.give(file.path, file.owner)
+
+
+async def until_it_may_restart(
+    consumer: ConsumerSpec, host: ConsumerHost, settings: str, context: StepContext
+) -> AsyncIterator[str]:
+    """HostFailed unless this Patroni is paused, or has no primary to lose. The step that pauses it
+    may have been skipped, because it reaches etcd only with its new certificate."""
+    if not await host.why_not(may_restart_command(consumer, settings)):
+        return
+    async for why in pause(PauseFailover((consumer.name,)), context):
+        yield why
+    deadline = context.clock.monotonic() + PAUSED_SECONDS
+    while why := await host.why_not(may_restart_command(consumer, settings)):
+        if context.clock.monotonic() > deadline:
+            raise HostFailed(
+                consumer.title,
+                f"{consumer.title} was not restarted, because that could cause a failover.",
+                why=f"{why}\nIt has new settings, which it reads at its next start.",
+                remedy=Remedy(
+                    "Run the same command again, which pauses it first. If it cannot be paused, stop Patroni "
+                    "on this host before, and start it afterwards. That stops PostgreSQL:",
+                    Command.shell("systemctl stop {}", consumer.unit),
+                ),
+            )
+        yield f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}"
+        await asyncio.sleep(AGAIN_SECONDS)
 
 
 async def update_kubeadm(step: UpdateKubeadm, context: StepContext) -> None:
@@ -116,21 +170,13 @@ def replaced_certificates(step: UpdateConsumer, observed: ConsumerObservation) -
     return frozenset(facts.fingerprint for path in paths if (facts := observed.certificate(path)))
 
 
-async def read_settings_file(consumer: ConsumerSpec, host: ConsumerHost) -> str:
-    """Empty if there is none."""
-    if not consumer.file:
-        return ""
-    found = await host.look((consumer.file,), (consumer.file,))
-    return found[0].text if found else ""
-
-
 def access_in(step: UpdateConsumer, consumer: ConsumerSpec, context: StepContext) -> ConsumerAccess:
     """With the password of its user, which is not part of a plan."""
     user = password_user(consumer, context.wanted)
+    access = replace(ConsumerAccess(step.urls, *step.paths), server_name=step.server_name)
     if user is None:
-        return ConsumerAccess(step.urls, *step.paths)
-    password = provide_password(context.state, user)
-    return ConsumerAccess(step.urls, *step.paths, user.name, password)
+        return access
+    return replace(access, user=user.name, password=provide_password(context.state, user))
 
 
 def changed_settings(
@@ -154,29 +200,3 @@ def changed_settings(
     if after != before:
         data = after.encode(errors="surrogateescape")
         yield FileToWrite(consumer.file, 0o600 if access.password else 0o644, "", data)
-
-
-RESUME = (
-    " Also run "
-    + Command.shell("patronictl resume")
-    + ", because its automatic failover may be paused."
-)
-
-
-async def until_it_works(
-    consumer: ConsumerSpec, host: ConsumerHost, check: str, context: StepContext
-) -> AsyncIterator[str]:
-    """HostFailed if it takes too long. The next program is not touched then."""
-    deadline = context.clock.monotonic() + WORKS_SECONDS
-    while why := await host.why_not(check):
-        if context.clock.monotonic() > deadline:
-            raise HostFailed(
-                consumer.title,
-                f"{consumer.title} does not work after it was reloaded.",
-                why=f"{why}\nOther programs and the cluster were not changed after that.",
-                remedy="Read the log of the program, and correct the cause. Then run the same command again. It checks this "
-                "program first.\nTo change the cluster before the program works, remove the program from `consumers` in the "
-                "cluster file." + (RESUME if consumer.pauses else ""),
-            )
-        yield f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}"
-        await asyncio.sleep(AGAIN_SECONDS)

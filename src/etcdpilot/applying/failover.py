@@ -6,23 +6,24 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.consumers import read_settings_file, until_it_works
+from etcdpilot.applying.consumer_checks import read_settings_file, until_it_works
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
-from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.model.spec.consumers import RESTART_NEEDED, ConsumerSpec
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.consumer_files import look_at_consumer
-from etcdpilot.rendering.consumer_commands import (
+from etcdpilot.rendering.consumer_commands import check_command, stopped_command
+from etcdpilot.rendering.failover_note import is_noted_as_paused, note_file
+from etcdpilot.rendering.patroni_commands import (
     IS_PAUSED,
+    LOST_SECONDS,
     NOT_PAUSED,
     PAUSE,
+    REJECTS,
     RESUME,
-    check_command,
     patronictl,
-    stopped_command,
 )
-from etcdpilot.rendering.failover_note import is_noted_as_paused, note_file
 from etcdpilot.state.paused import note_paused, note_resumed, paused_programs
 
 if TYPE_CHECKING:
@@ -30,15 +31,17 @@ if TYPE_CHECKING:
 
 
 async def pause(step: PauseFailover, context: StepContext) -> AsyncIterator[str]:
-    """One host of each program is enough. If none can be reached, or Patroni does not run there,
-    the members restart without a pause."""
+    """One host of each program is enough. If none can be reached, or Patroni does not run there
+    or has lost etcd, the members restart without a pause."""
     for program in step.programs:
         for consumer in hosts_of(program, context):
             async with open_consumer(consumer) as host:
                 try:
-                    why = await why_not_running(consumer, host)
+                    why = await why_not_running(consumer, host, await host.clock() - LOST_SECONDS)
                 except HostFailed as error:
                     why = error.why or error.what
+                if REJECTS in why:
+                    raise not_paused(consumer, why)
                 if why:
                     yield f"{consumer.title} is not paused: {why.splitlines()[-1].removeprefix('> ')}"
                     continue
@@ -87,6 +90,7 @@ async def resume(step: ResumeFailover, context: StepContext) -> AsyncIterator[st
     for program in step.programs:
         if not await is_paused_by_us(program, context):
             continue
+        await require_finished_restarts(program, context)
         why = "The cluster file does not list its hosts any more."
         for consumer in hosts_of(program, context):
             try:
@@ -118,6 +122,25 @@ async def resume(step: ResumeFailover, context: StepContext) -> AsyncIterator[st
             )
 
 
+async def require_finished_restarts(program: str, context: StepContext) -> None:
+    """HostFailed if a Patroni has not come back. Its PostgreSQL may still be a primary that nobody
+    would stop, so the others must not elect a second one."""
+    for consumer in hosts_of(program, context):
+        why = ""
+        with suppress(HostFailed):  # the failover is there for hosts that are lost
+            async with open_consumer(consumer) as host:
+                notes = await host.look((consumer.waiting,), (consumer.waiting,))
+                if any(note.text == RESTART_NEEDED for note in notes):
+                    why = await why_not_running(consumer, host, await host.clock() - LOST_SECONDS)
+        if why:
+            raise HostFailed(
+                program,
+                f"The automatic failover of {program} stays paused, because {consumer.title} does not work after its restart.",
+                why=why,
+                remedy="Read the log of Patroni there, and correct the cause. Then run the same command again.",
+            )
+
+
 async def is_paused_by_us(program: str, context: StepContext) -> bool:
     if program in paused_programs(context.state):
         return True
@@ -130,9 +153,9 @@ def hosts_of(program: str, context: StepContext) -> list[ConsumerSpec]:
     return [each for each in context.wanted.consumers if each.name == program]
 
 
-async def why_not_running(consumer: ConsumerSpec, host: ConsumerHost) -> str:
-    """Empty if Patroni answers."""
+async def why_not_running(consumer: ConsumerSpec, host: ConsumerHost, since: int = 0) -> str:
+    """Empty if Patroni answers, and has reached etcd after that time."""
     if not await host.why_not(stopped_command(consumer)):
         return "It does not run."
     check = check_command(consumer, await read_settings_file(consumer, host))
-    return await host.why_not(f"export SINCE=0\n{check}")
+    return await host.why_not(f"export SINCE={since}\n{check}")

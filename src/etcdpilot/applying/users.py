@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying import root_password
-from etcdpilot.applying.consumers import read_settings_file
+from etcdpilot.applying.consumer_checks import read_settings_file
 from etcdpilot.etcd.errors import Denied, NotFound, Rejected
 from etcdpilot.hosts.consumer_host import open_consumer
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
@@ -281,8 +281,9 @@ async def require_works(consumer: ConsumerSpec, since: int) -> None:
     """HostFailed if the program does not reach etcd any more."""
     deadline = asyncio.get_running_loop().time() + STILL_WORKS_SECONDS
     async with open_consumer(consumer) as host:
-        # An API server counts as reloaded only if it has started since then.
-        since = 0 if consumer.program is Program.KUBE_APISERVER else since
+        # For other programs, that time means that they must have started since then.
+        is_own = consumer.check and consumer.program is not Program.KUBE_APISERVER
+        since = since if is_own or consumer.program is Program.PATRONI else 0
         check = check_command(consumer, await read_settings_file(consumer, host))
         while why := await host.why_not(f"export SINCE={since}\n{check}"):
             if asyncio.get_running_loop().time() > deadline:

@@ -20,7 +20,12 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.releases.etcdctl import environment_for, find_etcdctl
-from etcdpilot.workflows.client_settings import find_certificate, showing_root_password, with_login
+from etcdpilot.workflows.client_settings import (
+    find_certificate,
+    showing_root_password,
+    with_login,
+    with_server_name,
+)
 from etcdpilot.workflows.etcdctl import access, reached_through_ssh
 from etcdpilot.workflows.selected import SelectedCluster
 
@@ -86,6 +91,9 @@ def print_external(chosen: ExternalCluster, consumer: str | None) -> None:
         access = consumers.ConsumerAccess(chosen.urls, *paths)
         for line in consumers.consumer_lines(Program(consumer), access):
             click.echo(line)
+        if consumer == Program.APISIX.value:
+            for step in consumers.first_steps(Program.APISIX, access):
+                say("# " + step)
         return
     for name, value in variables.items():
         click.echo(f"export {name}={shlex.quote(value)}")
@@ -101,9 +109,10 @@ def print_parameters(chosen: SelectedCluster, consumer: str) -> None:
     program = Program(consumer)
     paths, needed = find_certificate(chosen, program) if chosen.wanted.encrypted else ((), ())
     access = consumers.ConsumerAccess(chosen.wanted.client_urls, *paths)
+    access = with_server_name(chosen, program, access)
     for line in consumers.consumer_lines(program, with_login(chosen, program, access)):
         click.echo(line)
-    for step in (*needed, *consumers.first_steps(program)):
+    for step in (*needed, *consumers.first_steps(program, access)):
         say("# " + step)
 
 

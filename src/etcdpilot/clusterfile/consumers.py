@@ -54,7 +54,9 @@ class ConsumerSection(Section):
     certificates: OwnDirectory | None = optional(
         "Directory on the hosts for its certificate. Not used if its settings already name a certificate of this cluster."
     )
-    user: SystemUser | None = optional("Owner of a new private key. Default: the user of the unit.")
+    user: SystemUser | None = optional(
+        "Owner of a new private key. Default: the user of the unit; for APISIX, that of its workers."
+    )
     etcd_user: SubjectPart | None = optional(
         "Its user in etcd, if the cluster file has a section `auth`. Default: a user with its name."
     )
@@ -62,11 +64,15 @@ class ConsumerSection(Section):
         "Command on the hosts that makes the program read new settings and certificates, such as `systemctl reload "
         "billing`. Default: the usual command for this program."
     )
+    restart: CommandLine | None = optional(
+        "For Patroni: command on the hosts that restarts it and leaves PostgreSQL running. It runs in the pause, when "
+        "endpoints or paths change. Default: a restart of its unit, but none if you set `reload` or `pause: false`."
+    )
     check: CommandLine | None = optional(
         "Command on the hosts that succeeds when the program works. Default: the usual command for this program."
     )
     pause: bool | None = optional(
-        "For Patroni: pause its automatic failover while members of etcd restart. Default: true."
+        "For Patroni: pause its automatic failover while members of etcd restart, or Patroni does. Default: true."
     )
 
 
@@ -96,6 +102,7 @@ def fill_consumers(
                 or (usual.certificates if usual else f"/etc/etcd-clients/{name}"),
                 "user": consumer.user or "",
                 "reload": consumer.reload or "",
+                **({"restart": consumer.restart} if consumer.restart else {}),
                 "check": consumer.check or "",
                 "etcd_user": (consumer.etcd_user or name) if with_users else "",
                 "pauses": consumer.program == PATRONI and consumer.pause is not False,
@@ -123,6 +130,8 @@ def check_consumers(
             report.error((*path, "etcd-user"), "needs the section auth")
         if consumer.pause is not None and consumer.program != PATRONI:
             report.error((*path, "pause"), "can only be used with program: patroni")
+        if consumer.restart and consumer.program != PATRONI:
+            report.error((*path, "restart"), "can only be used with program: patroni; use reload:")
         if consumer.program == "other":
             if consumer.template and not consumer.file:
                 report.error((*path, "template"), "also needs file:, the path on the hosts")

@@ -152,6 +152,11 @@ FIRST_THERE = 'for path in "$@"; do [ ! -f "$path" ] || { printf %s "$path"; bre
 
 REMOVE = GO_TO + 'go_to "${1%/*}" && rm -f -- "./${1##*/}"'
 
+# $1 a file, $2 its new owner.
+GIVE = GO_TO + 'go_to "${1%/*}" && { [ "$(id -u)" != 0 ] || chown -h -- "$2:" "./${1##*/}"; }'
+
+UNIT_USER = 'systemctl show --value -p User -- "$1" 2>/dev/null || :'
+
 # $1 the command. Prints `ok`, or why it failed.
 TRY = r"""
 if said=$(/bin/sh -c "$1" 2>&1 </dev/null); then echo ok; else printf 'no %s' "$said"; fi
@@ -212,6 +217,15 @@ class ConsumerHost:
         await self.runner.run(
             "writing its files", WRITE, self.consumer.unit, *words, stdin=contents
         )
+
+    async def give(self, path: str, owner: str) -> None:
+        await self.runner.run(f"giving {path} to {owner}", GIVE, path, owner)
+
+    async def unit_user(self) -> str:
+        """Empty if its unit has none."""
+        doing, unit = "reading the user of its unit", f"{self.consumer.unit}.service"
+        printed = await self.runner.run(doing, UNIT_USER, unit, changes=False)
+        return printed.decode(errors="replace").strip()
 
     async def clock(self) -> int:
         """Its time, in seconds since 1970."""

@@ -85,6 +85,14 @@ def with_value(text: str, path: tuple[str, ...], setting: Setting) -> str:
     return set_key(text, node, path[-1], setting)
 
 
+def without_value(text: str, path: tuple[str, ...]) -> str:
+    """The text without the key at `path`. The same text if the key is not written there."""
+    node = root_of(text)
+    for key in path[:-1]:
+        node = value_of(node, key) if isinstance(node, yaml.MappingNode) else None
+    return set_key(text, node, path[-1], None) if isinstance(node, yaml.MappingNode) else text
+
+
 def value_of(node: Any, key: str | int) -> Any:
     """The node at a key or position, or None."""
     if isinstance(key, int):

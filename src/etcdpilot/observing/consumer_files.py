@@ -13,8 +13,9 @@ from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.inputs import CONSUMER_TEMPLATE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, KubeadmConfig
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, KubeadmConfig, Program
 from etcdpilot.rendering.consumer_files import default_paths, named_paths, password_user
+from etcdpilot.rendering.consumer_settings import worker_user
 from etcdpilot.rendering.consumer_trust import SYSTEM, trusted_before
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.users import NO_PASSWORD, password_of
@@ -74,11 +75,12 @@ async def look_at_files(consumer: ConsumerSpec, host: ConsumerHost) -> ConsumerO
         *settings,
         consumer.written,
         consumer.failover_note,
+        consumer.waiting,
         consumer.combined,
         ca,
         certificate,
     )
-    own = (*texts, consumer.waiting, key)
+    own = (*texts, key)
     files = await host.look(own, texts)
     named = named_paths(consumer, files)
     trusted = [
@@ -90,7 +92,13 @@ async def look_at_files(consumer: ConsumerSpec, host: ConsumerHost) -> ConsumerO
     ):
         files = (*files, *await host.look(more, (*named[:2], *trusted)))
     shared = await host.shared((ca, *named, *trusted))
-    return ConsumerObservation(files, tuple(certificates(files)), shared=shared)
+    observed = ConsumerObservation(files, tuple(certificates(files)), shared=shared)
+    if consumer.program is not Program.APISIX:
+        return observed
+    # Its workers open the key themselves. nginx changes their user only if it is started by root.
+    starter = await host.unit_user()
+    workers = worker_user(observed.text(consumer.file)) if starter in ("", "root") else starter
+    return replace(observed, reader=consumer.user or workers)
 
 
 def read_template(consumer: ConsumerSpec) -> str:

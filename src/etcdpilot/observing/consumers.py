@@ -84,12 +84,12 @@ def patroni_api(text: str) -> ClientApi:
 
 
 def patroni_hosts(text: str) -> tuple[str, ...]:
-    """Of `etcd3` or `etcd`: `hosts` is a list or a text, `host` is a single one."""
-    section = next(iter(mappings(document_of(text), "etcd3", "etcd")), {})
-    hosts = section.get("hosts") or section.get("host")
-    each = hosts.split(",") if isinstance(hosts, str) else elements(hosts)
-    scheme = "https" if section.get("protocol") == "https" else "http"
-    return tuple(f"{scheme}://{host.strip()}" for host in each if isinstance(host, str))
+    """Empty if it looks them up in DNS."""
+    from etcdpilot.rendering.consumer_settings import read_patroni
+
+    with suppress(ValueError):
+        return tuple(url for url in read_patroni(text).urls if "://" in url)
+    return ()
 
 
 def patroni_certificate(text: str) -> str:

@@ -1,12 +1,17 @@
-"""Commands on the host of a program: how it reads new settings, and how to see that it works."""
+"""Commands on the host of a program: how it reads new settings, and how to see that it reaches
+etcd."""
 
 from __future__ import annotations
 
 import re
 import shlex
+from contextlib import suppress
+from urllib.parse import urlsplit
 
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
-from etcdpilot.rendering.consumer_settings import document_of, find_flag, text_at
+from etcdpilot.rendering.consumer_flags import flag_value
+from etcdpilot.rendering.consumer_settings import coredns_zone, read_settings
+from etcdpilot.rendering.patroni_commands import CONNECTS, patroni_check, patronictl
 
 # In a check, $SINCE is the time on the host, in seconds since 1970, right before the program was
 # reloaded.
@@ -20,57 +25,57 @@ elif [ {changed} = no ]; then
     kill $(pidof kube-apiserver)
 fi"""
 
-# An API server that answers only known users does not say whether it is ready: it gets some time.
-CHECK_API_SERVER = """\
-pid=$(pidof -s kube-apiserver) || {{ echo 'kube-apiserver does not run'; exit 1; }}
-read -r up _ </proc/uptime && read -r life </proc/$pid/stat && set -- ${{life##*) }} && shift 19
-age=$((${{up%%.*}} - $1 / $(getconf CLK_TCK)))
-[ $(($(date +%s) - age)) -ge $((SINCE - 1)) ] || {{ echo 'kube-apiserver has not restarted yet'; exit 1; }}
-if command -v curl >/dev/null; then said=$(curl -sk -m 5 https://127.0.0.1:{port}/readyz)
-else said=$(printf 'GET /readyz HTTP/1.0\\r\\n\\r\\n' |
-    timeout 5 openssl s_client -quiet -connect 127.0.0.1:{port} 2>/dev/null | sed '1,/^\\r*$/d'); fi
-case $said in
-ok) ;;
-*Unauthorized* | *Forbidden*) [ $age -ge 15 ] || {{ echo 'kube-apiserver has just started'; exit 1; }} ;;
-*) echo "kube-apiserver is not ready: $said"; exit 1 ;;
-esac"""
-
-# Patroni answers with the time at which it last reached etcd. Without -I, Python would load modules
-# from the present directory, which may be /tmp.
-CHECK_PATRONI = """\
-python3 -I - {url} <<'END'
-import json, os, ssl, sys, urllib.request
-context = ssl._create_unverified_context()
-try:
-    with urllib.request.urlopen(sys.argv[1], timeout=5, context=context) as answer:
-        said = json.load(answer)
-except Exception as error:
-    sys.exit(f"Patroni does not answer at {{sys.argv[1]}}: {{error}}")
-if said.get("state") not in ("running", "streaming"):
-    sys.exit(f"PostgreSQL is {{said.get('state')}}")
-if said.get("dcs_last_seen", 1 << 40) <= int(os.environ["SINCE"]):
-    sys.exit("Patroni has not reached etcd since it was reloaded")
-END"""
-
-# Run as the user of the service, who may read its settings. patronictl ends some errors without a
-# status, so the configuration that Patroni keeps in etcd tells whether it has worked.
-PATRONICTL = r"""tool=$(command -v patronictl) || tool=$(systemctl show --value -p ExecStart -- {unit}.service |
-    sed -n 's|^{{ path=\([^ ]*\)/[^/ ]* .*|\1/patronictl|p')
-[ -x "$tool" ] || {{ echo 'patronictl was not found' >&2; exit 1; }}
-user=$(systemctl show --value -p User -- {unit}.service 2>/dev/null) || user=
-control() {{
-    if [ "$(id -u)" = 0 ] && [ -n "$user" ]; then runuser -u "$user" -- "$tool" -c {file} "$@"
-    else "$tool" -c {file} "$@"; fi
+# `stays_connected` succeeds if one of $pids keeps a connection to one of the endpoints for two
+# seconds. If one side rejects the certificate of the other, the connection ends at once.
+CONNECTIONS = r"""need_ss() {{
+    command -v ss >/dev/null || {{ echo 'ss is missing: install iproute2, or write a check: in the cluster file'; exit 1; }}
 }}
-is_paused() {{
-    config=$(control show-config) || exit 1
-    printf '%s\n' "$config" | grep -qx 'pause: true'
+connections() {{
+    ss -tnp | tr -d '[]' | sed -n 's/::ffff://g; /^ESTAB/p' | while read -r _ _ _ own peer users; do
+        case " $members " in *" $peer "*) ;; *) continue ;; esac
+        for pid in $pids; do
+            case $users in *"pid=$pid,"*) echo "$own $peer" ;; esac
+        done
+    done
+}}
+stays_connected() {{
+    need_ss
+    members=
+    set -- {endpoints}
+    while [ "$#" -gt 0 ]; do
+        for address in "$1" $(getent ahosts -- "$1" | cut -d ' ' -f 1); do members="$members $address:$2"; done
+        shift 2
+    done
+    first=$(connections)
+    sleep 2
+    [ -n "$first" ] && connections | grep -Fxq -- "$first" && return
+    echo "$who no lasting connection to an endpoint in its settings"
+    exit 1
 }}
 """
-NOT_PAUSED = "It is not paused."
-IS_PAUSED = f"is_paused || {{ echo '{NOT_PAUSED}'; exit 1; }}"
-PAUSE = 'said=$(control pause --wait 2>&1); is_paused || { echo "$said" >&2; exit 1; }'
-RESUME = 'said=$(control resume --wait 2>&1); ! is_paused || { echo "$said" >&2; exit 1; }'
+
+# /readyz includes a request to etcd. Address and port come from the process, because its unit may
+# take them from variables. An API server that answers only known users does not say whether it is
+# ready: it gets some time, and must be connected.
+CHECK_API_SERVER = r"""pid=$(pidof -s kube-apiserver) || { echo 'kube-apiserver does not run'; exit 1; }
+read -r up _ </proc/uptime && read -r life </proc/$pid/stat && set -- ${life##*) } && shift 19
+age=$((${up%%.*} - $1 / $(getconf CLK_TCK)))
+[ $(($(date +%s) - age)) -ge $((SINCE - 1)) ] || { echo 'kube-apiserver has not restarted yet'; exit 1; }
+flag() { tr '\0=' '\n\n' </proc/$pid/cmdline | sed -n "/^--$1\$/{n;p;}" | grep -x '[0-9a-fA-F.:]*' | tail -n 1; }
+address=$(flag 'bind[-_]address') port=$(flag 'secure[-_]port')
+case $address in '' | 0.0.0.0 | ::) address=127.0.0.1 ;; *:*) address=[$address] ;; esac
+address=$address:${port:-6443}
+if command -v curl >/dev/null; then said=$(curl -gsk --noproxy '*' -m 5 "https://$address/readyz")
+else said=$(printf 'GET /readyz HTTP/1.0\r\n\r\n' |
+    timeout 5 openssl s_client -quiet -connect "$address" 2>/dev/null | sed '1,/^\r*$/d'); fi
+case $said in
+ok) ;;
+*Unauthorized* | *Forbidden*)
+    [ $age -ge 15 ] || { echo 'kube-apiserver has just started'; exit 1; }
+    pids=$pid who='kube-apiserver has'
+    stays_connected ;;
+*) echo "kube-apiserver is not ready at $address: $said"; exit 1 ;;
+esac"""
 
 # A service counts as active from the moment in which it starts, even if it then ends at once.
 CHECK_SERVICE = """\
@@ -79,8 +84,43 @@ before=$(look)
 case $before in *ActiveState=active*) ;; *)
     echo "its service is $(systemctl is-active -- {unit}.service)"; exit 1 ;;
 esac
-sleep 2
+{meanwhile}
 [ "$(look)" = "$before" ] || {{ echo 'its service has started, but ended soon after'; exit 1; }}"""
+
+PROCESSES = r"""group=$(systemctl show --value -p ControlGroup -- {unit}.service)
+pids=$(grep -lsF -- ":$group" /proc/[0-9]*/cgroup | cut -d / -f 3) who='it has'
+"""
+
+# The privileged agent of APISIX is root. It can read a key that the workers cannot.
+APISIX_WORKERS = """\
+pids=$(for pid in $pids; do ! grep -qas 'worker process' "/proc/$pid/cmdline" || echo "$pid"; done)
+who='the workers of APISIX have'
+"""
+
+# flannel writes this file once it has read its network and leased a subnet. One that was denied
+# stays connected, and tries for ever. A host without the file waits for its first network.
+FLANNEL_LEASE = """\
+[ ! -e {file} ] || [ "$(stat -c %Y -- {file})" -ge "$SINCE" ] ||
+    {{ echo 'flannel has not got its subnet from etcd since it was restarted'; exit 1; }}
+"""
+
+# CoreDNS asks etcd for a name that is not in its cache, and answers SERVFAIL (2) if that fails.
+# With `fallthrough`, the answer is that of another plugin. Only bash can send UDP by itself.
+COREDNS_QUESTION = r"""need_ss
+for pid in $pids; do
+    command -v bash >/dev/null || break
+    for place in $(ss -ulnp | grep -F "pid=$pid," | tr -d '[]' | tr -s ' ' | cut -d ' ' -f 4); do
+        host=${{place%:*}} name=etcdpilot-$(printf %010d $$)
+        case $host in '*' | 0.0.0.0 | ::) host=127.0.0.1 ;; esac
+        flags=$(timeout 8 bash -c 'exec 3<>"/dev/udp/${{1%\%*}}/$2" &&
+            printf "$3" | dd bs=512 iflag=fullblock status=none >&3 &&
+            dd bs=512 count=1 status=none <&3' ask "$host" "${{place##*:}}" \
+            '\1\1\0\0\0\1\0\0\0\0\0\0\024'"$name"'{zone}\0\0\1\0\1' | od -An -tu1 -j 3 -N 1 2>/dev/null)
+        [ {falls_through} = no ] || continue
+        [ $((${{flags:-2}} % 16)) != 2 ] || {{ echo "CoreDNS at $place cannot answer from etcd"; exit 1; }}
+    done
+done
+"""
 
 
 def stopped_command(consumer: ConsumerSpec) -> str:
@@ -102,8 +142,13 @@ def reload_command(consumer: ConsumerSpec, *, settings_changed: bool) -> str:
             changed = "yes" if settings_changed else "no"
             return RESTART_API_SERVER.format(unit=consumer.unit, changed=changed)
         case Program.PATRONI:
-            # A restart would stop PostgreSQL. Patroni reads its certificates for each connection.
-            return f"systemctl reload-or-restart -- {consumer.unit}.service"
+            # It reads its certificates for each connection. A restart would stop PostgreSQL, so a
+            # unit without ExecReload gets the signal directly.
+            unit = f"{consumer.unit}.service"
+            return (
+                f"if ! systemctl is-active --quiet -- {unit}; then systemctl start -- {unit}\n"
+                f"else systemctl reload -- {unit} || systemctl kill --kill-who=main -s HUP -- {unit}; fi"
+            )
         case _:
             return f"systemctl daemon-reload && systemctl restart -- {consumer.unit}.service"
 
@@ -112,31 +157,57 @@ def check_command(consumer: ConsumerSpec, settings: str) -> str:
     """`settings`: the text of its settings file."""
     if consumer.check:
         return consumer.check
-    match consumer.program:
-        case Program.KUBE_APISERVER:
-            port = find_flag("secure-port", settings.splitlines())
-            is_number = port is not None and re.fullmatch("[0-9]{1,5}", port.value)
-            return CHECK_API_SERVER.format(port=port.value if port and is_number else 6443)
-        case Program.PATRONI:
-            return CHECK_PATRONI.format(url=shlex.quote(patroni_url(settings)))
+    if consumer.program is Program.PATRONI:
+        return patroni_check(consumer, settings)
+    endpoints = endpoints_in(consumer.program, settings)
+    functions = CONNECTIONS.format(endpoints=shlex.join(endpoints))
+    if consumer.program is Program.KUBE_APISERVER:
+        return (functions if endpoints else "stays_connected() { :; }\n") + CHECK_API_SERVER
+    if not endpoints:  # the plan has a warning about it
+        return CHECK_SERVICE.format(unit=consumer.unit, meanwhile="sleep 2")
+    processes = PROCESSES.format(unit=consumer.unit)
+    meanwhile = f"{processes}{own_evidence(consumer.program, settings)}stays_connected"
+    return functions + CHECK_SERVICE.format(unit=consumer.unit, meanwhile=meanwhile)
+
+
+def check_after_update(consumer: ConsumerSpec, settings: str, *, restarted: bool) -> str:
+    """A Patroni that was only reloaded keeps its connections, which say nothing about new files."""
+    check = check_command(consumer, settings)
+    if restarted and not consumer.check:
+        return patroni_check(consumer, settings, restarted=True)
+    if consumer.check or not consumer.pauses:
+        return check
+    return f"{check}\n[ $? = 0 ] || exit 1\n{patronictl(consumer, CONNECTS)}"
+
+
+def checks_only_service(consumer: ConsumerSpec, settings: str) -> bool:
+    """Whether its check cannot tell if it reaches etcd."""
+    if consumer.check or consumer.program in (Program.PATRONI, Program.KUBE_APISERVER):
+        return False
+    return not endpoints_in(consumer.program, settings)
+
+
+def own_evidence(program: Program, settings: str) -> str:
+    match program:
+        case Program.APISIX:
+            return APISIX_WORKERS
+        case Program.FLANNEL:
+            file = flag_value("subnet-file", settings) or "/run/flannel/subnet.env"
+            return FLANNEL_LEASE.format(file=shlex.quote(file))
         case _:
-            return CHECK_SERVICE.format(unit=consumer.unit)
+            zone, falls_through = coredns_zone(settings)
+            labels = re.findall(r"[A-Za-z0-9_-]{1,63}", zone)
+            return COREDNS_QUESTION.format(
+                zone="".join(f"\\{len(label):03o}{label}" for label in labels),
+                falls_through="yes" if falls_through else "no",
+            )
 
 
-def patronictl(consumer: ConsumerSpec, script: str) -> str:
-    """`script`: IS_PAUSED, PAUSE or RESUME."""
-    return PATRONICTL.format(unit=consumer.unit, file=shlex.quote(consumer.file)) + script
-
-
-def patroni_url(settings: str) -> str:
-    """The address of Patroni's REST API on its own host."""
-    try:
-        document = document_of(settings)
-    except ValueError:  # the plan has a warning about it
-        document = {}
-    listens = text_at(document, "restapi", "listen") or "127.0.0.1:8008"
-    host, _, port = listens.split(",")[-1].rpartition(":")
-    if host in ("", "*", "0.0.0.0", "::", "[::]"):
-        host = "127.0.0.1"
-    scheme = "https" if text_at(document, "restapi", "certfile") else "http"
-    return f"{scheme}://{host}:{port}/patroni"
+def endpoints_in(program: Program, settings: str) -> list[str]:
+    """Host and port of each, in turn. Empty unless all can be read: a variable may stand there."""
+    with suppress(ValueError):
+        found = read_settings(program, settings)
+        urls = [urlsplit(url if "//" in url else f"//{url}") for url in found.urls] if found else []
+        if all(re.fullmatch(r"[\w.:-]+", url.hostname or "") and url.port for url in urls):
+            return [word for url in urls for word in (url.hostname or "", str(url.port))]
+    return []

@@ -7,11 +7,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Any
+from urllib.parse import urlsplit
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.spec.consumers import Program
+from etcdpilot.rendering.consumer_flags import flag_value, with_flags
 from etcdpilot.rendering.consumers import FLAGS, ConsumerAccess
+
+BOM = "\ufeff"
 
 
 def read_settings(program: Program, text: str) -> ConsumerAccess | None:
@@ -19,7 +23,8 @@ def read_settings(program: Program, text: str) -> ConsumerAccess | None:
     found: ConsumerAccess | None = None
     match program:
         case Program.KUBE_APISERVER | Program.FLANNEL:
-            found = read_flags(FLAGS[program], text)
+            urls, *paths = (flag_value(name, text) for name in FLAGS[program])
+            found = ConsumerAccess(plain_urls(urls.split(",")), *paths)
         case Program.PATRONI:
             found = read_patroni(text)
         case Program.COREDNS:
@@ -36,12 +41,15 @@ def with_settings(program: Program, text: str, wanted: ConsumerAccess) -> str:
 
     The order of endpoints does not matter: a file that has them all stays the same.
     """
+    if text.startswith(BOM):  # the parser of YAML does not count it in its positions
+        return BOM + with_settings(program, text.lstrip(BOM), wanted)
     there = read_settings(program, text) or ConsumerAccess(())
     if means_the_same(there, wanted):
         return text
     match program:
         case Program.KUBE_APISERVER | Program.FLANNEL:
-            return with_flags(FLAGS[program], text, wanted)
+            values = (",".join(wanted.urls), *wanted.paths)
+            return with_flags(text, dict(zip(FLAGS[program], values, strict=True)))
         case Program.PATRONI:
             return with_patroni(text, wanted)
         case Program.COREDNS:
@@ -53,8 +61,8 @@ def with_settings(program: Program, text: str, wanted: ConsumerAccess) -> str:
 
 
 def means_the_same(there: ConsumerAccess, wanted: ConsumerAccess) -> bool:
-    before = (*there.paths, there.user, there.password)
-    after = (*wanted.paths, wanted.user, wanted.password)
+    before = (*texts_of(there), there.server_name)
+    after = (*texts_of(wanted), wanted.server_name)
     return set(there.urls) == set(wanted.urls) and all(
         not new or old == new for old, new in zip(before, after, strict=True)
     )
@@ -64,79 +72,22 @@ def plain_urls(urls: Iterable[Any]) -> tuple[str, ...]:
     return tuple(url.strip().rstrip("/") for url in urls if isinstance(url, str) and url.strip())
 
 
-# Options on a command line, in a unit, a manifest or an environment file
-
-
-@dataclass(frozen=True, slots=True)
-class Flag:
-    """An option in a text. `line`: its number."""
-
-    line: int
-    start: int  # of the option, in the line
-    value_at: tuple[int, int]
-    value: str
-
-
-def find_flag(name: str, lines: list[str]) -> Flag | None:
-    """The last one counts. In environment files, the name is written in capitals."""
-    variable = upper(name)
-    pattern = re.compile(
-        rf"(?:(?<![\w-])--?{name}(?:=|[ \t]+)|\bFLANNELD?_{variable}=)[\"']?([^\s\"'\\]+)"
-    )
-    for number in range(len(lines) - 1, -1, -1):
-        found = None if lines[number].lstrip().startswith("#") else pattern.search(lines[number])
-        if found:
-            return Flag(number, found.start(), found.span(1), found[1])
-    return None
-
-
-def read_flags(names: tuple[str, str, str, str], text: str) -> ConsumerAccess:
-    lines = text.splitlines(keepends=True)
-    urls, *paths = (flag.value if (flag := find_flag(name, lines)) else "" for name in names)
-    return ConsumerAccess(plain_urls(urls.split(",")), *paths)
-
-
-def with_flags(names: tuple[str, str, str, str], text: str, wanted: ConsumerAccess) -> str:
-    lines = text.splitlines(keepends=True)
-    servers = find_flag(names[0], lines)
-    if servers is None:
-        raise ValueError(f"it does not contain --{names[0]}")
-    values = (",".join(wanted.urls), *wanted.paths)
-    for name, value in zip(names, values, strict=True):
-        if not value:
-            continue
-        there = find_flag(name, lines)
-        if there is None:
-            add_flag(names[0], name, value, lines)
-        elif set(there.value.split(",")) != set(value.split(",")):
-            start, end = there.value_at
-            lines[there.line] = lines[there.line][:start] + value + lines[there.line][end:]
-    return "".join(lines)
-
-
-def add_flag(beside: str, name: str, value: str, lines: list[str]) -> None:
-    """In a line of its own if `beside` has one, otherwise in the same line."""
-    there = find_flag(beside, lines)
-    assert there is not None
-    line = lines[there.line]
-    start, end = there.value_at
-    written = line[there.start : start]
-    same = written.replace(beside, name).replace(upper(beside), upper(name))
-    rest = line[end:].strip()
-    if not re.fullmatch(r"\s*(- )?[\"']?", line[: there.start]) or rest not in ("", "\\", '"', "'"):
-        quote = line[end : end + 1] if line[end : end + 1] in ('"', "'") else ""
-        at = end + len(quote)
-        lines[there.line] = f"{line[:at]} {same.strip(quote or ' ')}{value}{line[at:]}"
-        return
-    new = line[: there.start] + same + value + line[end:]
-    continued = there.line and lines[there.line - 1].rstrip().endswith("\\")
-    if continued and not line.rstrip().endswith("\\"):
-        new = f"{new.rstrip()} \\\n"
-    lines.insert(there.line, new if new.endswith("\n") else f"{new}\n")
-
-
-def upper(name: str) -> str:
-    return name.upper().replace("-", "_")
+def prefix_in(program: Program, text: str) -> str:
+    """The prefix of its keys, with a slash at the end. Empty unless the text names a plain one."""
+    match program:
+        case Program.FLANNEL:
+            found = flag_value("etcd-prefix", text)
+        case Program.PATRONI:
+            found = text_at(document_or_empty(text), "namespace")
+            found = found and f"/{found.lstrip('/')}"
+        case Program.APISIX:
+            found = text_at(document_or_empty(text), "deployment", "etcd", "prefix")
+        case Program.COREDNS:
+            paths = (line[1] for line in coredns_options(text) if line[0] == "path" and line[1:])
+            found = next((f"/{path.lstrip('/')}" for path in paths), "")
+        case Program.KUBE_APISERVER | Program.OTHER:
+            found = ""
+    return f"{found.rstrip('/')}/" if re.fullmatch(r"[\w./-]+", found) else ""
 
 
 # Patroni and APISIX
@@ -157,6 +108,14 @@ def document_of(text: str) -> dict[str, Any]:
     return found
 
 
+def document_or_empty(text: str) -> dict[str, Any]:
+    """For settings that have defaults. A plan warns if the text cannot be read."""
+    try:
+        return document_of(text)
+    except ValueError:
+        return {}
+
+
 def at(document: object, *path: str) -> Any:
     """The value there; None if there is none."""
     for key in path:
@@ -174,28 +133,56 @@ def patroni_section(document: dict[str, Any]) -> str:
     return "etcd" if "etcd" in document and "etcd3" not in document else "etcd3"
 
 
-def read_patroni(text: str) -> ConsumerAccess:
-    document = document_of(text)
-    section = patroni_section(document)
-    hosts = at(document, section, "hosts") or at(document, section, "host")
-    each = hosts.split(",") if isinstance(hosts, str) else hosts or ()
-    scheme = text_at(document, section, "protocol") or "http"
-    urls = plain_urls(f"{scheme}://{host.strip()}" for host in each if isinstance(host, str))
-    return ConsumerAccess(urls, *(text_at(document, section, name) for name in PATRONI_KEYS))
-
-
 PATRONI_KEYS = ("cacert", "cert", "key", "username", "password")
+PATRONI_SRV = ("srv", "discovery_srv", "srv_domain")
+# Other ways to name etcd. Most of them win over `hosts` (patroni/dcs/etcd.py).
+PATRONI_RIVALS = ("proxy", "url", *PATRONI_SRV, "srv_suffix", "host", "port")
+
+
+def read_patroni(text: str) -> ConsumerAccess:
+    """What Patroni uses if there are several ways. DNS records appear as `srv:DOMAIN`."""
+    document = document_of(text)
+    section = at(document, patroni_section(document))
+    found = ConsumerAccess((), *(text_at(section, name) for name in PATRONI_KEYS))
+    domain = next(filter(None, (text_at(section, name) for name in PATRONI_SRV)), "")
+    if given := text_at(section, "proxy") or text_at(section, "url"):
+        url = urlsplit(given)  # its login counts, even if it has none
+        urls = (f"{url.scheme}://{with_port(url.netloc.rpartition('@')[2], 2379)}",)
+        found = replace(found, urls=urls, user=url.username or "", password=url.password or "")
+    else:
+        hosts = at(section, "hosts") or at(section, "host")
+        each = hosts.split(",") if isinstance(hosts, str) else hosts
+        scheme, port = text_at(section, "protocol") or "http", at(section, "port") or 2379
+        places = plain_urls(each if isinstance(each, list) else ())
+        found = replace(found, urls=tuple(f"{scheme}://{with_port(one, port)}" for one in places))
+    if domain and not text_at(section, "proxy"):
+        return replace(found, urls=(f"srv:{domain}",))
+    return found
+
+
+def with_port(host: str, port: object) -> str:
+    return host if re.search(r":\d+$", host) else f"{host}:{port}"
 
 
 def with_patroni(text: str, wanted: ConsumerAccess) -> str:
-    section = patroni_section(document_of(text))
+    from etcdpilot.libs.yaml_text import without_value
+
+    document, there = document_of(text), read_patroni(text)
+    section = patroni_section(document)
     hosts = tuple(url.partition("://")[2] for url in wanted.urls)
     values: dict[str, str | tuple[str, ...]] = {"hosts": hosts}
-    if read_patroni(text).urls and isinstance(at(document_of(text), section, "hosts"), str):
+    if isinstance(at(document, section, "hosts"), str):
         values["hosts"] = ",".join(hosts)
     values["protocol"] = wanted.urls[0].partition("://")[0]
+    if not wanted.user:  # the login may be part of a URL that is removed
+        wanted = replace(wanted, user=there.user, password=there.password)
     values |= dict(zip(PATRONI_KEYS, texts_of(wanted), strict=True))
-    return with_values(text, {(section, name): value for name, value in values.items()})
+    text = with_values(text, {(section, name): value for name, value in values.items()})
+    for name in [each for each in at(document_of(text), section) if each in PATRONI_RIVALS]:
+        text = without_value(text, (section, name))
+        if name in at(document_of(text), section):
+            raise ValueError(f"{section}.{name} cannot be removed")
+    return text
 
 
 def texts_of(access: ConsumerAccess) -> tuple[str, ...]:
@@ -208,7 +195,19 @@ APISIX_KEYS = (
     ("deployment", "etcd", "tls", "key"),
     ("deployment", "etcd", "user"),
     ("deployment", "etcd", "password"),
+    ("deployment", "etcd", "tls", "sni"),
 )
+
+
+def verifies_etcd(text: str) -> bool:
+    """Whether APISIX checks the certificates of the members."""
+    return at(document_or_empty(text), "deployment", "etcd", "tls", "verify") is not False
+
+
+def worker_user(text: str) -> str:
+    """The user of the workers of APISIX, if it is started by root. A group may follow the name."""
+    found = re.match(r"[A-Za-z_][\w.-]*", text_at(document_or_empty(text), "nginx_config", "user"))
+    return found[0] if found else "nobody"
 
 
 def read_apisix(text: str) -> ConsumerAccess:
@@ -226,7 +225,8 @@ def with_apisix(text: str, wanted: ConsumerAccess) -> str:
     values: dict[tuple[str, ...], str | tuple[str, ...]] = {
         ("deployment", "etcd", "host"): wanted.urls
     }
-    return with_values(text, values | dict(zip(APISIX_KEYS, texts_of(wanted), strict=True)))
+    texts = (*texts_of(wanted), wanted.server_name)
+    return with_values(text, values | dict(zip(APISIX_KEYS, texts, strict=True)))
 
 
 def with_values(text: str, values: dict[tuple[str, ...], str | tuple[str, ...]]) -> str:
@@ -238,7 +238,7 @@ def with_values(text: str, values: dict[tuple[str, ...], str | tuple[str, ...]])
         wanted = list(value) if isinstance(value, tuple) else value
         if wanted and there != wanted:
             text = with_value(text, path, value) if text.strip() else f"{path[0]}:\n{text}"
-            if at(document_of(text), *path) != wanted:
+            if at(document_or_empty(text), *path) != wanted:
                 raise ValueError(f"{'.'.join(path)} cannot be changed")
     return text
 
@@ -246,7 +246,7 @@ def with_values(text: str, values: dict[tuple[str, ...], str | tuple[str, ...]])
 # CoreDNS
 
 
-PLUGIN = re.compile(r"^(\s*)etcd\b[^{#]*(\{)?\s*$")
+PLUGIN = re.compile(r"^(\s*)etcd(?![^\s{])[^{#]*(\{)?\s*(#.*)?$")
 
 
 def coredns_blocks(lines: list[str]) -> list[tuple[int, int]]:
@@ -260,19 +260,40 @@ def coredns_blocks(lines: list[str]) -> list[tuple[int, int]]:
     return blocks
 
 
-def read_coredns(text: str) -> ConsumerAccess:
+def coredns_options(text: str) -> list[list[str]]:
+    """The words of each line in the blocks of the plugin."""
     lines = text.splitlines()
+    inner = (line for start, end in coredns_blocks(lines) for line in lines[start + 1 : end])
+    return [words for line in inner if (words := line.partition("#")[0].split())]
+
+
+def coredns_zone(text: str) -> tuple[str, bool]:
+    """A zone that the first block serves, and whether other plugins get the names it lacks."""
+    lines = [line.partition("#")[0] for line in text.splitlines()]
+    falls_through = any(line[0] == "fallthrough" for line in coredns_options(text))
+    server, depth = ".", 0
+    for line in lines:
+        names = line.lstrip("\ufeff").replace(",", " ").partition("{")[0].split()
+        if PLUGIN.match(line):
+            zone = names[1] if names[1:] else server
+            return zone.rpartition("://")[2].partition(":")[0], falls_through
+        if names and not depth:
+            server = names[0]
+        depth += line.count("{") - line.count("}")
+    return ".", True
+
+
+def read_coredns(text: str) -> ConsumerAccess:
     urls: tuple[str, ...] = ()
     paths = ["", "", ""]
-    for start, end in coredns_blocks(lines):
-        for line in lines[start + 1 : end]:
-            match line.split():
-                case ["endpoint", *found]:
-                    urls = (*urls, *found)
-                case ["tls", cert, key, ca]:
-                    paths = [ca, cert, key]
-                case ["tls", ca]:
-                    paths = [ca, "", ""]
+    for line in coredns_options(text):
+        match line:
+            case ["endpoint", *found]:
+                urls = (*urls, *found)
+            case ["tls", cert, key, ca]:
+                paths = [ca, cert, key]
+            case ["tls", ca]:
+                paths = [ca, "", ""]
     return ConsumerAccess(plain_urls(urls), *paths)
 
 
@@ -289,7 +310,8 @@ def with_coredns(text: str, wanted: ConsumerAccess) -> str:
         kept = [line for line in lines[start + 1 : end] if line.split()[:1] not in words(replaced)]
         indent = lines[start][: len(lines[start]) - len(lines[start].lstrip())] + "    "
         lines[start + 1 : end] = [*kept, *(indent + each for each in new)]
-    return "\n".join(lines) + "\n"
+    newline = "\r\n" if "\r\n" in text else "\n"
+    return newline.join(lines) + newline
 
 
 def words(names: Iterable[str]) -> list[list[str]]:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterable, Sequence
 from dataclasses import field
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.certificates import split_hosts
 from etcdpilot.model.spec.consumers import Program
 
 
@@ -17,7 +20,7 @@ class ConsumerAccess:
     """Client URLs, and the paths of CA, certificate and key, which are empty without TLS.
 
     `user`: of etcd's access control. Empty if the program has none, or logs in with its
-    certificate.
+    certificate. `server_name`: the name that it expects in the certificates of all members.
     """
 
     urls: tuple[str, ...]
@@ -26,6 +29,7 @@ class ConsumerAccess:
     key: str = ""
     user: str = ""
     password: str = field(default="", repr=False)
+    server_name: str = ""
 
     @property
     def paths(self) -> tuple[str, str, str]:
@@ -55,7 +59,7 @@ RELEASE = re.compile(r"v?(\d+)\.(\d+)(?:\.\d+)?")
 FLANNEL_PREFIX = "/k8s/network"  # where `kv flannel` writes, and what `env --for flannel` prints
 
 
-def first_steps(program: Program) -> tuple[Advice, ...]:
+def first_steps(program: Program, access: ConsumerAccess) -> tuple[Advice, ...]:
     """What must be done once before this program can use the cluster."""
     match program:
         case Program.FLANNEL:
@@ -70,8 +74,33 @@ def first_steps(program: Program) -> tuple[Advice, ...]:
                 "www.example.org:",
                 Remedy(Command("ctl -- put /skydns/org/example/www {}", '{"host": "10.0.5.10"}')),
             )
+        case Program.APISIX if access.ca:
+            key = "The workers of APISIX must be able to read the key. By default, their user is nobody."
+            if access.server_name or has_only_names(access.urls):
+                return (key,)
+            return (
+                key,
+                "APISIX ignores IP addresses in certificates. Set deployment.etcd.tls.sni to a DNS name that the "
+                "certificates of all members have.",
+            )
         case _:
             return ()
+
+
+def has_only_names(urls: Iterable[str]) -> bool:
+    return not split_hosts(tuple(map(host_part, urls)))[1]
+
+
+def common_server_name(certificates: Sequence[Sequence[str]], present: str = "") -> str:
+    """A name for which all certificates are valid; `present` if it is one. Empty if there is none.
+    `certificates`: the DNS names of each."""
+    first = (name.replace("*", "etcd") for names in certificates for name in names)
+    candidates = (present, *sorted(first, key=lambda name: name == "localhost"))
+    for name in filter(None, candidates):
+        valid = {name.lower(), "*." + name.lower().partition(".")[2]}
+        if all(valid & set(map(str.lower, names)) for names in certificates):
+            return name
+    return ""
 
 
 def consumer_lines(program: Program, access: ConsumerAccess) -> tuple[str, ...]:
@@ -135,6 +164,7 @@ def apisix(access: ConsumerAccess) -> tuple[str, ...]:
         ]
     if access.ca:
         lines += ["    tls:", f"      cert: {access.certificate}", f"      key: {access.key}"]
+        lines += [f"      sni: {access.server_name}"] if access.server_name else []
         lines += ["apisix:", "  ssl:"]
         lines.append("    # APISIX verifies all TLS servers with this file, not only etcd.")
         lines.append(f"    ssl_trusted_certificate: {access.ca}")

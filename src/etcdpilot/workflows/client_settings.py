@@ -28,6 +28,25 @@ def with_login(chosen: SelectedCluster, program: Program, access: ConsumerAccess
     return access if password is None else replace(access, user=user.name, password=password)
 
 
+def with_server_name(
+    chosen: SelectedCluster, program: Program, access: ConsumerAccess
+) -> ConsumerAccess:
+    """For APISIX. The cluster file tells the names only of certificates that etcdpilot issues."""
+    from etcdpilot.model.spec.consumers import Program
+    from etcdpilot.rendering.certificate_files import server_certificate
+    from etcdpilot.rendering.consumers import common_server_name, has_only_names
+
+    wanted = chosen.wanted
+    if (
+        program is not Program.APISIX
+        or not wanted.issues_certificates
+        or has_only_names(access.urls)
+    ):
+        return access
+    names = [server_certificate(wanted, member).dns_names for member in wanted.members]
+    return replace(access, server_name=common_server_name(names))
+
+
 def find_certificate(
     chosen: SelectedCluster, program: Program
 ) -> tuple[tuple[str, ...], tuple[Advice, ...]]:

@@ -12,7 +12,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import KubeadmConfig
 from etcdpilot.observing.consumer_files import look_at_consumer
-from etcdpilot.rendering.consumer_settings import find_flag
+from etcdpilot.rendering.consumer_flags import flag_value
 
 OUTDATED, UNLISTED = "CONS-010", "CONS-011"
 
@@ -23,8 +23,8 @@ async def look_for_findings(wanted: ClusterSpec) -> tuple[Finding, ...]:
     seen = {consumer: each.value for consumer, each in found if isinstance(each, Known)}
     configs = {x.title: y.kubeadm.value for x, y in seen.items() if isinstance(y.kubeadm, Known)}
     manifests = (file for consumer, each in seen.items() if (file := each.file(consumer.file)))
-    flags = (find_flag("advertise-address", each.text.splitlines()) for each in manifests)
-    addresses = {*(each.value for each in flags if each), *(each.host for each in consumers)}
+    flags = (flag_value("advertise-address", each.text) for each in manifests)
+    addresses = {*filter(None, flags), *(each.host for each in consumers)}
     are_all = len(seen) == len(consumers)
     return tuple(kubeadm_findings(wanted, configs, frozenset(addresses) if are_all else None))
 

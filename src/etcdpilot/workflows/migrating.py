@@ -16,7 +16,9 @@ from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.logins import HostArgument
+from etcdpilot.planning.converge.consumer_needs import no_restart_refusal
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.execute import Change, ChangeOutcome, CurrentFile
 from etcdpilot.workflows.machines import former_machines
@@ -34,6 +36,7 @@ def migration(to: Sequence[str], wait_for_clients: Callable[[], Awaitable[None]]
 
     async def add_new(file: CurrentFile) -> str:
         require_hosts(file.wanted)
+        require_restarts(file.wanted)
         text, names = file.text, list(file.wanted.names)
         for host in hosts:
             if any(member.host == host.host for member in file.wanted.members):
@@ -80,6 +83,13 @@ def require_hosts(wanted: ClusterSpec) -> None:
             Command("restore FILE --of-another-cluster"),
         ),
     )
+
+
+def require_restarts(wanted: ClusterSpec) -> None:
+    """After the first stage, the settings of Patroni no longer tell which members it knows."""
+    for consumer in wanted.consumers:
+        if consumer.program is Program.PATRONI and not consumer.may_restart:
+            raise no_restart_refusal(consumer).error
 
 
 def is_unnamed(host: HostArgument, arguments: Sequence[str]) -> bool:

@@ -1,4 +1,8 @@
-"""The host of a consumer, on which Patroni runs. It stands for `ConsumerHost`."""
+"""The host of a consumer, on which Patroni runs. It stands for `ConsumerHost`.
+
+As the real one, it reads endpoints and paths only when it starts. Unlike that, it never learns
+members from etcd.
+"""
 
 from urllib.parse import urlsplit
 
@@ -6,12 +10,14 @@ import yaml
 
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
-from etcdpilot.rendering import consumer_commands as commands
+from etcdpilot.rendering import patroni_commands as commands
+from etcdpilot.rendering.consumer_commands import stopped_command
 from tests.simulation.world.host import MemoryHost, files_on
 from tests.simulation.world.machine import File
 from tests.simulation.world.tls import Party
 
 SETTINGS = "/etc/patroni/config.yml"
+STARTED_WITH = "/run/patroni.yml"  # a copy of its settings at its last restart
 FIRST_SETTINGS = "scope: shop\nname: one\netcd3:\n  hosts: 127.0.0.1:2379\n"
 
 
@@ -51,11 +57,19 @@ class PatroniHost:
                 if why := why_not_served(self.network, machine):
                     raise self.host.failed(why)
                 self.world.is_paused = line.endswith(commands.PAUSE)
+            elif line == commands.restart_command(self.consumer):
+                assert self.may_restart(), "a restart of Patroni has caused a failover"
+                machine.files[STARTED_WITH] = machine.files[SETTINGS]
+
+    def may_restart(self):
+        return self.world.is_paused or bool(why_not_served(self.network, self.host.machine))
 
     async def why_not(self, line):
         machine = self.host.machine
-        if line == commands.stopped_command(self.consumer):
+        if line == stopped_command(self.consumer):
             return "> it runs"
+        if commands.NO_FAILOVER in line:
+            return "" if self.may_restart() else "> Patroni is not paused on this host"
         why = why_not_served(self.network, machine)
         if line.endswith(commands.IS_PAUSED) and not why and not self.world.is_paused:
             return f"> {commands.NOT_PAUSED}"
@@ -64,7 +78,8 @@ class PatroniHost:
 
 def why_not_served(network, machine):
     """Empty if Patroni can write to the cluster with the settings and files that it has."""
-    settings = yaml.load(machine.read(SETTINGS), yaml.CSafeLoader)["etcd3"]
+    login = yaml.load(machine.read(SETTINGS), yaml.CSafeLoader)["etcd3"]
+    settings = yaml.load(machine.read(STARTED_WITH) or FIRST_SETTINGS, yaml.CSafeLoader)["etcd3"]
     party = Party(*(machine.read(settings.get(name)) for name in ("cacert", "cert", "key")))
     hosts = settings["hosts"]
     why = "no member listens"
@@ -78,11 +93,9 @@ def why_not_served(network, machine):
         elif listener.process.leader is not network.world.leader or not listener.process.leader:
             why = "no leader"
         elif (store := listener.process.store).has_auth:
-            user = store.users.get(settings.get("username"))
+            user = store.users.get(login.get("username"))
             return (
-                ""
-                if user and user.password == settings.get("password")
-                else "authentication failed"
+                "" if user and user.password == login.get("password") else "authentication failed"
             )
         else:
             return ""

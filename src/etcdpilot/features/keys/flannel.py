@@ -18,8 +18,9 @@ from etcdpilot.model.inputs import FLANNEL_NETWORK
 
 BACKENDS = (
     *("vxlan", "host-gw", "udp", "wireguard", "ipip", "ipsec"),
-    *("alloc", "extension", "tencent-vpc", "ali-vpc", "awsvpc", "gce"),
+    *("alloc", "extension", "tencent-vpc"),
 )
+REMOVED_BACKENDS = ("ali-vpc", "awsvpc", "gce")
 FOUR_SUBNETS = "network must be able to accommodate at least four subnets"
 
 
@@ -195,8 +196,12 @@ def _problems_of_backend(backend: object) -> Iterator[tuple[str, str]]:
     if not isinstance(backend, dict):
         yield "Backend", 'it must be an object, such as {"Type": "vxlan"}'
         return
-    kind = backend.get("type") or "udp"
-    if kind not in BACKENDS:
+    kind = backend.get("type")
+    if not kind:  # only a file without any Backend gets udp
+        yield "Backend.Type", f"it is missing; use one of {', '.join(BACKENDS)}"
+    elif kind in REMOVED_BACKENDS:
+        yield "Backend.Type", f"flannel no longer has the backend {kind}; use vxlan or host-gw"
+    elif kind not in BACKENDS:
         yield "Backend.Type", f"flannel has no backend {kind!r}; use one of {', '.join(BACKENDS)}"
     number = backend.get("vni", 1)
     if kind == "vxlan" and (

@@ -218,9 +218,11 @@ PROMISES: dict[str, Explanation] = {
     "I28": Explanation(
         "Programs that use the cluster are not locked out",
         "A program that the cluster file lists under `consumers` cannot be reached, and the certificate authorities "
-        "would be replaced.",
-        "At the end, members reject every program that does not have the new certificates.",
-        "Start its host, and run the same command again. If the program is no longer used, remove it from `consumers`.",
+        "would be replaced. Or it could not use the cluster after the change: Patroni cannot be restarted, APISIX has no "
+        "name to verify, or a role lacks the program's prefix.",
+        "The program would lose its access, although the cluster works.",
+        "Do what the refusal says, and run the same command again. If the program is no longer used, remove it from "
+        "`consumers`.",
     ),
 }
 

@@ -12,6 +12,9 @@ from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.logins import Ssh
 
 NO_KUBEADM = Absent()
+# The texts of the file `waiting`.
+RELOAD_NEEDED = "etcdpilot has written new files, and the program has not read them yet.\n"
+RESTART_NEEDED = "etcdpilot has written new settings, which the program reads at its next start.\n"
 
 
 class Program(Enum):
@@ -66,7 +69,7 @@ DEFAULTS = {
         "flanneld",
         "/etc/systemd/system/flanneld.service",
         "/etc/flannel/etcd",
-        ("/k8s/network/",),
+        ("/k8s/network/", "/coreos.com/network/"),  # that of `kv flannel`, and its own default
     ),
     Program.COREDNS: ProgramDefaults(
         "coredns", "/etc/coredns/Corefile", "/etc/coredns/etcd", ("/skydns/",)
@@ -114,6 +117,20 @@ class ConsumerSpec:
     check: str = ""
     etcd_user: str = ""  # of `auth`; empty without that section
     pauses: bool = False  # whether its automatic failover is paused while members restart
+    restart: str = ""  # a command that restarts Patroni, and leaves PostgreSQL running
+
+    @property
+    def why_no_restart(self) -> str:
+        """Why etcdpilot cannot restart this Patroni without the risk of a failover, or empty."""
+        if self.restart:
+            return ""
+        if self.reload:
+            return "the cluster file gives it `reload`, but no `restart`"
+        return "" if self.pauses else "the cluster file gives it `pause: false`"
+
+    @property
+    def may_restart(self) -> bool:
+        return self.program is Program.PATRONI and not self.why_no_restart
 
     @property
     def title(self) -> str:
@@ -162,7 +179,8 @@ class KubeadmConfig:
 class ConsumerObservation:
     """Files of a consumer. `template`: the text of its template on this machine. `password`: that
     of its etcd user; empty if it needs none. `shared`: paths that are links, or that lead to the
-    system's CA bundle."""
+    system's CA bundle. `reader`: the user who opens the key, if that is not simply the user of the
+    unit."""
 
     files: tuple[FileObservation, ...]
     certificates: tuple[tuple[str, CertificateFacts], ...] = ()
@@ -170,9 +188,14 @@ class ConsumerObservation:
     password: str = field(default="", repr=False)
     shared: frozenset[str] = frozenset()
     kubeadm: Known[KubeadmConfig] | Absent | Unknown = NO_KUBEADM
+    reader: str = ""
 
     def file(self, path: str) -> FileObservation | None:
         return next((file for file in self.files if file.path == path), None)
+
+    def text(self, path: str) -> str:
+        """Empty if there is no such file."""
+        return there.text if (there := self.file(path)) else ""
 
     def certificate(self, path: str) -> CertificateFacts | None:
         return next((facts for where, facts in self.certificates if where == path), None)

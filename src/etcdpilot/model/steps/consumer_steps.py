@@ -16,7 +16,7 @@ class UpdateConsumer(KeepsMembership, HasReason):
 
     `urls` and `paths` (CA, certificate, key) are for its settings file. They are written when the
     step is carried out: that file may contain secrets, which do not belong in a plan. No `urls`:
-    its settings stay.
+    its settings stay. `restarts`: a reload is not enough for this Patroni.
     """
 
     consumer: str  # title of its ConsumerSpec
@@ -25,6 +25,8 @@ class UpdateConsumer(KeepsMembership, HasReason):
     paths: tuple[str, str, str]
     reloads: bool
     because: str
+    restarts: bool = False
+    server_name: str = ""
 
     traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL
     hosts = ()
@@ -36,7 +38,7 @@ class UpdateConsumer(KeepsMembership, HasReason):
     @property
     def action(self) -> str:
         doing = "update" if self.reloads else "write the certificate of"
-        return f"{doing} {self.consumer}"
+        return f"{doing} {self.consumer}{' and restart it' if self.restarts else ''}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +79,7 @@ class PauseFailover(KeepsMembership, HasReason):
 
     programs: tuple[str, ...]
 
-    because = "members of etcd stop"
+    because = "members of etcd stop, or Patroni restarts"
     traits = Trait.HARMLESS | Trait.SWITCHES_FAILOVER | Trait.PART_OF_ROTATION
     signs = False
     hosts = ()

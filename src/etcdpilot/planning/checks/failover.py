@@ -2,7 +2,8 @@
 
 Patroni stops its primary if it cannot renew its lock in etcd. The restart of one member can be
 enough for that: if the answer gets lost, or if Patroni has to log in again. While its automatic
-failover is paused, the primary stays. After an interruption, the next plan resumes the failover.
+failover is paused, the primary stays, and Patroni itself can be restarted. After an
+interruption, the next plan resumes the failover.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
+from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import (
     Step,
@@ -40,9 +41,23 @@ def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[
     if pausing and can_write and any(step.traits & INTERRUPTING for step in steps):
         steps = (PauseFailover(pausing), *steps)
         paused = tuple(dict.fromkeys((*pausing, *paused)))
+    elif restarts := restarts_in(steps, inputs):
+        first, names = min(restarts), tuple(dict.fromkeys(restarts.values()))
+        steps = (*steps[:first], PauseFailover(names), *steps[first:])
+        paused = tuple(dict.fromkeys((*names, *paused)))
     if paused and after.quorum.holds:
         steps = (*steps, ResumeFailover(paused))
     return steps
+
+
+def restarts_in(steps: tuple[Step, ...], inputs: PlanningInput) -> dict[int, str]:
+    """The programs that restart and can be paused, by the places of their steps."""
+    names = {each.title: each.name for each in inputs.wanted.consumers if each.pauses}
+    return {
+        place: names[step.consumer]
+        for place, step in enumerate(steps)
+        if isinstance(step, UpdateConsumer) and step.restarts and step.consumer in names
+    }
 
 
 def is_paused_by_us(program: str, inputs: PlanningInput) -> bool:

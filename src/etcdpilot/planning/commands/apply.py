@@ -49,6 +49,7 @@ from etcdpilot.planning.converge.building import build, hardware_warnings, room_
 from etcdpilot.planning.converge.changing import change
 from etcdpilot.planning.converge.consumers import (
     consumer_changes,
+    consumer_refusals,
     consumer_warnings,
     with_consumers,
 )
@@ -152,6 +153,7 @@ def last_refusals(
     if inputs.has_formed and not steps and ABSENT not in waived:
         yield from unreachable_joiner_refusals(inputs)
     yield from user_refusals(inputs, steps)
+    yield from consumer_refusals(inputs, steps)
 
 
 def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:

@@ -49,6 +49,7 @@ from etcdpilot.planning.converge.consumers import (
     unreachable_consumers,
     updates_due,
     updates_of_phase,
+    without_settings,
 )
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.services import rolling_steps
@@ -140,7 +141,7 @@ def program_renewals(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
     for update in updates_due(inputs):
         if leaves := leaves_of(update.files):
             because = "its certificate is about to expire"
-            yield replace(update, files=leaves, urls=(), because=because)
+            yield replace(without_settings(update, inputs), files=leaves, because=because)
         elif not update.files and not update.urls:
             yield update
 

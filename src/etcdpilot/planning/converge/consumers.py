@@ -11,13 +11,28 @@ from dataclasses import replace
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import FileChange, PlanningInput, Refusal
-from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
-from etcdpilot.model.spec.files import AuthorityBundle, FileSpec
+from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec
+from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafKey
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import RestartMember, Step
+from etcdpilot.model.steps.user_steps import EnableAuthentication
 from etcdpilot.planning.checks.files import differing
+from etcdpilot.planning.converge.consumer_needs import (
+    access_for,
+    awaits_restart,
+    can_verify_now,
+    denied_prefix,
+    denied_refusal,
+    needs_restart,
+    needs_server_name,
+    no_restart_refusal,
+    no_server_name_refusal,
+    restart_warning,
+    settings_now,
+)
 from etcdpilot.planning.converge.encryption import PeerScheme, needs_tls_migration, peer_schemes
+from etcdpilot.rendering.consumer_commands import checks_only_service
 from etcdpilot.rendering.consumer_copies import copy_of, is_of_user
 from etcdpilot.rendering.consumer_files import (
     access_of,
@@ -74,9 +89,17 @@ def address_changes(inputs: PlanningInput, steps: Sequence[Step]) -> list[int]:
     return [first[name] for name in secure if name in first] or [at for _, at in restarts[:1]]
 
 
+def without_settings(update: UpdateConsumer, inputs: PlanningInput) -> UpdateConsumer:
+    """Then only an interrupted restart is left."""
+    awaiting = {
+        each.title for each, observed in reachable(inputs) if awaits_restart(each, observed)
+    }
+    return replace(update, urls=(), restarts=update.consumer in awaiting)
+
+
 def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
     for consumer, observed in reachable(inputs):
-        access = access_of(consumer, observed, inputs.wanted, inputs.recorded)
+        access = access_for(consumer, observed, inputs)
         files = files_due(consumer, observed, access, inputs)
         settings = text_of_settings(consumer, observed)
         changes = settings is not None and settings_differ(consumer, observed, access)
@@ -85,10 +108,13 @@ def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
             continue
         if changes:
             because = reason_of(consumer, observed, access)
+        elif any(is_unreadable(file, observed) for file in files):
+            because = f"its user {observed.reader} cannot read its key"
         elif files:
             because = "its certificate or the authorities that it trusts change"
         else:
             because = "it has not read its new settings yet"
+        restarts = changes and consumer.may_restart and needs_restart(consumer, observed, access)
         yield UpdateConsumer(
             consumer.title,
             files,
@@ -96,6 +122,8 @@ def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
             access.paths,
             reloads=settings is not None or not consumer.file,
             because=because,
+            restarts=restarts or awaits_restart(consumer, observed),
+            server_name=access.server_name,
         )
 
 
@@ -122,10 +150,24 @@ def files_due(
 
 def with_present_attributes(file: FileSpec, observed: ConsumerObservation) -> FileSpec:
     there = observed.file(file.path)
+    if is_unreadable(file, observed) or (there is None and is_key_of_reader(file, observed)):
+        return replace(file, owner=observed.reader)
     if there is None:
         return file
     is_open = not file.mode & 0o007 and there.mode & 0o007
     return replace(file, owner=there.owner, mode=file.mode if is_open else there.mode)
+
+
+def is_key_of_reader(file: FileSpec, observed: ConsumerObservation) -> bool:
+    return bool(observed.reader) and isinstance(file.content, LeafKey)
+
+
+def is_unreadable(file: FileSpec, observed: ConsumerObservation) -> bool:
+    """A key that its group may read is left as the user has arranged it."""
+    there = observed.file(file.path)
+    if there is None or not is_key_of_reader(file, observed):
+        return False
+    return observed.reader not in ("root", there.owner) and not there.mode & 0o040
 
 
 def belongs_to_member(file: FileSpec, consumer: ConsumerSpec, inputs: PlanningInput) -> bool:
@@ -188,7 +230,8 @@ def updates_of_phase(
             and not belongs_to_member(file, consumer, inputs)
         )
         reloads = text_of_settings(consumer, observed) is not None or not consumer.file
-        yield UpdateConsumer(consumer.title, files, (), access.paths, reloads, because)
+        restarts = awaits_restart(consumer, observed)
+        yield UpdateConsumer(consumer.title, files, (), access.paths, reloads, because, restarts)
 
 
 def unreachable_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
@@ -227,6 +270,35 @@ def stranded_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
             )
 
 
+# What would lock a program out
+
+
+def consumer_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    """Only if these steps cause the harm. What is wrong already must not block a repair."""
+    moved = {step.consumer for step in steps if isinstance(step, UpdateConsumer) and step.urls}
+    removes = any(isinstance(step, RemoveMember) for step in steps)
+    enables = any(isinstance(step, EnableAuthentication) for step in steps)
+    for consumer, observed in reachable(inputs):
+        access = access_for(consumer, observed, inputs)
+        if lacks_server_name(consumer, observed, inputs) and (
+            consumer.title in moved or (steps and can_verify_now(consumer, observed, inputs))
+        ):
+            yield no_server_name_refusal(consumer, inputs)
+        is_stuck = needs_restart(consumer, observed, access) and not consumer.may_restart
+        knows_none = set(settings_now(consumer, observed).urls).isdisjoint(access.urls)
+        if consumer.title in moved and removes and is_stuck and knows_none:
+            yield no_restart_refusal(consumer)
+        if enables and (prefix := denied_prefix(consumer, observed, inputs)):
+            yield denied_refusal(consumer, prefix)
+
+
+def lacks_server_name(
+    consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
+) -> bool:
+    is_needed = observed.file(consumer.file) and needs_server_name(consumer, observed, inputs)
+    return bool(is_needed) and not access_for(consumer, observed, inputs).server_name
+
+
 # What the user should know
 
 
@@ -240,6 +312,32 @@ def consumer_warnings(inputs: PlanningInput) -> Iterator[Advice]:
             )
     for consumer, observed in reachable(inputs):
         yield from settings_warnings(consumer, observed, inputs)
+        if lacks_server_name(consumer, observed, inputs):
+            yield as_warning(no_server_name_refusal(consumer, inputs))
+        if prefix := denied_prefix(consumer, observed, inputs):
+            yield as_warning(denied_refusal(consumer, prefix))
+    yield from unchecked_warnings(inputs)
+
+
+def as_warning(refusal: Refusal) -> Advice:
+    return f"{refusal.what} " + refusal.remedy
+
+
+def unchecked_warnings(inputs: PlanningInput) -> Iterator[Advice]:
+    """One for all hosts of a program. Settings that get endpoints can be checked afterwards."""
+    due = {step.consumer: step for step in updates_due(inputs) if step.reloads}
+    names = (
+        consumer.name
+        for consumer, observed in reachable(inputs)
+        if consumer.title in due
+        and (consumer.template or not due[consumer.title].urls)
+        and checks_only_service(consumer, observed.text(consumer.file))
+    )
+    for name in dict.fromkeys(names):
+        yield (
+            f"etcdpilot checks only that the service of {name} runs, not that it reaches etcd. To check that, set "
+            "`check` for it in the cluster file."
+        )
 
 
 def settings_warnings(
@@ -264,24 +362,8 @@ def settings_warnings(
     except ValueError as error:
         yield f"{consumer.file} of {consumer.title} cannot be changed: {error}."
         return
-    if changed and needs_restart(consumer, observed, access):
-        yield (
-            f"{consumer.title} uses the new paths of its certificates only after a restart. To restart it "
-            "without stopping PostgreSQL: "
-            + Command.shell("patronictl pause --wait")
-            + ", then "
-            + Command.shell("systemctl restart patroni")
-            + ", then "
-            + Command.shell("patronictl resume")
-        )
-
-
-def needs_restart(
-    consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess
-) -> bool:
-    """Patroni does not read new paths when it is reloaded."""
-    moves = named_paths(consumer, observed.files) != access.paths and bool(access.ca)
-    return consumer.program is Program.PATRONI and moves and not consumer.reload
+    if changed and needs_restart(consumer, observed, access) and not consumer.may_restart:
+        yield restart_warning(consumer)
 
 
 def consumer_changes(steps: Sequence[Step], inputs: PlanningInput) -> Iterator[FileChange]:

@@ -1,0 +1,191 @@
+"""What single programs need besides endpoints and files: Patroni a restart, APISIX a server name,
+and all of them a role for their prefix."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.etcd.answers import Access
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.certificates import Purpose
+from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.consumers import (
+    RESTART_NEEDED,
+    ConsumerObservation,
+    ConsumerSpec,
+    Program,
+)
+from etcdpilot.model.spec.users import ROOT, Grant
+from etcdpilot.rendering.certificate_files import server_certificate
+from etcdpilot.rendering.consumer_files import access_of
+from etcdpilot.rendering.consumer_settings import (
+    means_the_same,
+    prefix_in,
+    read_settings,
+    verifies_etcd,
+)
+from etcdpilot.rendering.consumers import ConsumerAccess, common_server_name, has_only_names
+
+
+def access_for(
+    consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
+) -> ConsumerAccess:
+    access = access_of(consumer, observed, inputs.wanted, inputs.recorded)
+    if not needs_server_name(consumer, observed, inputs):
+        return access
+    return replace(access, server_name=server_name(consumer, observed, inputs))
+
+
+def settings_now(consumer: ConsumerSpec, observed: ConsumerObservation) -> ConsumerAccess:
+    """Without URLs if they cannot be read."""
+    with suppress(ValueError):
+        if found := read_settings(consumer.program, observed.text(consumer.file)):
+            return found
+    return ConsumerAccess(())
+
+
+# Patroni
+
+
+def needs_restart(
+    consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess
+) -> bool:
+    """Whether it would not read these settings at a reload. Patroni then takes only user and
+    password (patroni/dcs/etcd.py, `reload_config`)."""
+    if consumer.program is not Program.PATRONI:
+        return False
+    without_login = replace(access, user="", password="")
+    return not means_the_same(settings_now(consumer, observed), without_login)
+
+
+def awaits_restart(consumer: ConsumerSpec, observed: ConsumerObservation) -> bool:
+    """After an interruption, its file has the new settings, and its process the old ones."""
+    return consumer.may_restart and observed.text(consumer.waiting) == RESTART_NEEDED
+
+
+def restart_warning(consumer: ConsumerSpec) -> Advice:
+    return (
+        f"{consumer.title} reads new endpoints and paths only at a restart, and is only reloaded, because "
+        f"{consumer.why_no_restart}. To restart it without stopping PostgreSQL: "
+        + Command.shell("patronictl pause --wait")
+        + ", then restart Patroni, then "
+        + Command.shell("patronictl resume")
+    )
+
+
+def no_restart_refusal(consumer: ConsumerSpec) -> Refusal:
+    return Refusal(
+        f"{consumer.title} would lose etcd, because all members that it knows leave.",
+        f"It reads new endpoints only at a restart, and {consumer.why_no_restart}.",
+        f"In the cluster file, set `restart` for {consumer.name} to a command that restarts Patroni and leaves "
+        "PostgreSQL running.",
+        "I28",
+    )
+
+
+# APISIX
+
+
+def needs_server_name(
+    consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
+) -> bool:
+    """nginx compares only the DNS names of a certificate, even if the URL has an IP address
+    (ngx_ssl_check_host). One name counts for all endpoints."""
+    if consumer.program is not Program.APISIX or not inputs.wanted.encrypted:
+        return False
+    has_one = bool(settings_now(consumer, observed).server_name)
+    return verifies_etcd(observed.text(consumer.file)) and (
+        has_one or not has_only_names(inputs.wanted.client_urls)
+    )
+
+
+def server_name(
+    consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
+) -> str:
+    """Empty if there is none. One that the certificates have already comes first."""
+    members, present = inputs.wanted.members, settings_now(consumer, observed).server_name
+    now = [names for each in members if (names := present_names(each, inputs)) is not None]
+    later = [names for each in members if (names := coming_names(each, inputs)) is not None]
+    return common_server_name([*later, *now], present) or common_server_name(later, present)
+
+
+def can_verify_now(
+    consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
+) -> bool:
+    """Whether the members have the server name of its settings."""
+    name = settings_now(consumer, observed).server_name
+    seen = (present_names(member, inputs) for member in inputs.wanted.members)
+    now = [names for names in seen if names is not None]
+    return bool(name and now) and common_server_name(now, name) == name
+
+
+def present_names(member: MemberSpec, inputs: PlanningInput) -> tuple[str, ...] | None:
+    """The DNS names of its server certificate. None if that was not seen."""
+    host = inputs.observed.reachable.get(member.name)
+    path = inputs.wanted.certificate_paths(member).server_cert
+    facts = host.certificate(path) if host else None
+    return facts.dns_names if facts else None
+
+
+def coming_names(member: MemberSpec, inputs: PlanningInput) -> tuple[str, ...] | None:
+    """The same after the plan."""
+    if inputs.wanted.issues_certificates:
+        return server_certificate(inputs.wanted, member).dns_names
+    for pair in inputs.recorded.given.pairs:
+        if (pair.owner, pair.purpose) == (member.name, Purpose.SERVER) and pair.facts:
+            return pair.facts.dns_names
+    return present_names(member, inputs)
+
+
+def no_server_name_refusal(consumer: ConsumerSpec, inputs: PlanningInput) -> Refusal:
+    name = f"{inputs.wanted.name}.etcd.internal"
+    cure = (
+        f"Add one to `tls.extra-names` in the cluster file, such as {name}."
+        if inputs.wanted.issues_certificates
+        else f"Give all members a server certificate that also has one such name, for example {name}."
+    )
+    return Refusal(
+        f"{consumer.title} cannot verify the members: no DNS name is in all their server certificates.",
+        "APISIX ignores IP addresses in certificates, and `deployment.etcd.tls.sni` is one name for all endpoints.",
+        f"{cure} The name does not have to resolve. To change the cluster before that, remove {consumer.name} from "
+        "`consumers`.",
+        "I28",
+    )
+
+
+# Roles
+
+
+def denied_prefix(
+    consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
+) -> str:
+    """The prefix in its settings, if the roles of its user give it no access to any key there."""
+    auth = inputs.wanted.auth
+    user = auth.user(consumer.etcd_user) if auth and auth.enabled else None
+    prefix = prefix_in(consumer.program, observed.text(consumer.file))
+    if auth is None or user is None or ROOT in user.roles or not prefix:
+        return ""
+    grants = (grant for role in auth.roles if role.name in user.roles for grant in role.grants)
+    return "" if any(overlapping(grants, prefix)) else prefix
+
+
+def overlapping(grants: Iterable[Grant], prefix: str) -> Iterator[Grant]:
+    """Those that let it read some keys with the prefix. Users may know that these are enough."""
+    for grant in grants:
+        has_start = grant.key <= prefix and (grant.end == "\0" or prefix < grant.end)
+        if grant.access is not Access.WRITE and (has_start or grant.key.startswith(prefix)):
+            yield grant
+
+
+def denied_refusal(consumer: ConsumerSpec, prefix: str) -> Refusal:
+    user = consumer.etcd_user
+    return Refusal(
+        f"{consumer.title} keeps its keys below {prefix}, which the roles of the user {user} do not permit.",
+        "With authentication, etcd denies its requests.",
+        "Permit them in `auth.roles` of the cluster file, for example with "
+        f"{{name: {user}, permissions: [{{prefix: {prefix}, access: readwrite}}]}}.",
+        "I28",
+    )

@@ -1,0 +1,96 @@
+"""A real Patroni, with a primary and a replica, follows its cluster to other hosts."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from lab import Lab
+from lab.forking import ETCDPILOT
+from lab.host import Host
+from lab.probes import until
+from tests.extent import LONG
+from tests.hosts import patroni
+from tests.hosts.site import Site
+from tests.patroni import why_not
+
+pytestmark = pytest.mark.skipif(bool(why_not()), reason=why_not() or "Patroni runs")
+
+# Holds the command at the worst moment: the file has the new endpoints, and Patroni the old ones.
+HOLDING_SYSTEMCTL = """\
+#!/bin/sh
+case "$*" in
+"restart -- patroni.service")
+    if [ -e /run/hold ]; then
+        mv /run/hold /run/held
+        for _ in $(seq 600); do [ -e /run/held ] && sleep 0.1; done
+        exit 1
+    fi ;;
+esac
+exec /usr/bin/systemctl "$@"
+"""
+LIFE = "select pg_postmaster_start_time(), pg_is_in_recovery()"
+
+
+@pytest.mark.timeout(900)
+def test_patroni_keeps_its_primary_and_etcd_when_all_members_move(lab: Lab, tmp_path: Path) -> None:
+    """Patroni asks for client certificates, names etcd with `url`, and has a unit whose restart
+    would end PostgreSQL."""
+    lab.clean(6 if LONG else 4)
+    old, new = lab.hosts[:-3], lab.hosts[-3:]
+    primary, replica = nodes = list(lab.hosts[:2])
+    patroni.install(nodes, tmp_path)
+    site = Site(lab, tmp_path / "site").init(*(host.address for host in old))
+    addresses = ", ".join(node.address for node in nodes)
+    listed = f"consumers:\n  - {{program: patroni, hosts: [{addresses}]}}\n"
+    site.write(f"{site.file.read_text()}\n{listed}")
+    site.apply()
+    files = {"cacert": "ca.crt", "cert": "patroni.crt", "key": "patroni.key"}
+    paths = {name: f"/etc/patroni/etcd/{file}" for name, file in files.items()}
+    for node in nodes:
+        patroni.configure(node, {"url": f"https://{old[0].address}:2379", **paths})
+        patroni.start(node, as_replica=node is replica)
+    lives = [patroni.ask(node, LIFE) for node in nodes]
+    assert lives[0].endswith("|f") and lives[1].endswith("|t")
+
+    words = ["migrate", "--yes", *(word for host in new for word in ("--to", host.address))]
+    kill_before_restart(site, primary, words)
+    assert "pause: true" in patroni.control(replica, "show-config")
+    assert "update patroni on" in site.run(*words, timeout=600).stdout
+
+    assert not any(host.runs("etcd") for host in old)
+    for node in nodes:
+        section = yaml.safe_load(node.read(patroni.FILE))["etcd3"]
+        assert set(section["hosts"]) == {f"{host.address}:2379" for host in new}
+        assert "url" not in section and node.show("patroni", "KillMode") == "control-group"
+        assert "demot" not in node.journal("patroni")
+    assert "pause" not in patroni.control(primary, "show-config")
+    # Each Patroni has to read this from the new members, and to pass it to its PostgreSQL.
+    patroni.control(primary, "edit-config --force -q -p work_mem=7MB")
+    until(lambda: all(patroni.ask(node, "show work_mem") == "7MB" for node in nodes), 60)
+    assert [patroni.ask(node, LIFE) for node in nodes] == lives
+    assert site.has_nothing_to_do()
+    if LONG:
+        site.run("pki", "rotate-ca", "--yes", timeout=600)
+        assert [patroni.ask(node, LIFE) for node in nodes] == lives
+
+
+def kill_before_restart(site: Site, host: Host, words: list[str]) -> None:
+    host.write_offline("usr/local/bin/systemctl", HOLDING_SYSTEMCTL)
+    host.run("chmod 755 /usr/local/bin/systemctl && touch /run/hold")
+    held, log = host.root / "run/held", site.folder / "log"
+    with log.open("wb") as output:
+        command = site.lab.start(
+            [ETCDPILOT, *words], cwd=site.folder, stdout=output, stderr=subprocess.STDOUT
+        )
+    try:
+        until(lambda: held.exists() or command.poll() is not None, 400)
+        assert held.exists(), log.read_text()
+    finally:
+        command.kill()
+        command.wait()
+    held.unlink()
+    site.delete_locks()
