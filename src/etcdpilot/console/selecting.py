@@ -18,9 +18,10 @@ from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.interfaces import with_addresses
-from etcdpilot.state.directory import StateFolder, state_root
+from etcdpilot.state.directory import state_root
 from etcdpilot.state.records import ADDRESSES, IDENTITY
 from etcdpilot.workflows.selected import SelectedCluster
+from etcdpilot.workflows.state_places import state_of
 
 LOCAL_FOLDER = Path(".etcdpilot")
 Callback = Callable[..., Any]
@@ -58,7 +59,7 @@ def select_cluster(
         refuse_copy(path, wanted, root)
     keep_owner(root)
     return SelectedCluster(
-        path, with_addresses(wanted, StateFolder(root).read(ADDRESSES)), root, warnings
+        path, with_addresses(wanted, state_of(wanted, root).read(ADDRESSES)), root, warnings
     )
 
 

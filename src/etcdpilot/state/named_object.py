@@ -11,8 +11,8 @@ from etcdpilot.kube.errors import KubeUnreachable
 from etcdpilot.kube.interface import KubeApi, KubeKind, KubeObject
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
+from etcdpilot.model.spec.pods import GROUP
 
-GROUP = "etcdpilot.invalid"
 ANSWER_SECONDS = 15.0
 Answer = TypeVar("Answer")
 

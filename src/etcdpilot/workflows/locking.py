@@ -65,10 +65,12 @@ async def hosts_locked(
             if context.wanted.abilities.lock is not LockPlace.KERNEL:
                 context.taken_over = held.before
         context.lock, context.connection.before_change = held, held.confirm
+        context.hosts.before_change = held.require
         try:
             yield with_lock(context, state)
         finally:
             context.lock, context.connection.before_change = None, None
+            context.hosts.before_change = None
 
 
 def lock_of(
@@ -90,7 +92,7 @@ def lock_of(
             from etcdpilot.workflows.lease_lock import LeaseLock
 
             store = context.state.store
-            assert isinstance(store, RecordSecret), "the folder was opened without `state_of`"
+            assert isinstance(store, RecordSecret)
             return nullcontext(LeaseLock(store.lease))
 
 

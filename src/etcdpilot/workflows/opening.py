@@ -25,6 +25,7 @@ from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState, StateFolder, state_home
 from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, LAST_BACKUP, Identity
 from etcdpilot.workflows.machines import former_machines, with_kept_timers
+from etcdpilot.workflows.state_places import state_of
 
 if TYPE_CHECKING:
     from etcdpilot.applying.locking import HeldLock
@@ -91,7 +92,8 @@ async def open_cluster(
     wanted: ClusterSpec, state: StateFolder | Path, warnings: tuple[Problem, ...] = ()
 ) -> AsyncIterator[ClusterContext]:
     """Writes nothing: what it finds out is only assumed. Closes all connections at the end."""
-    state = StateFolder(state) if isinstance(state, Path) else state
+    state = state_of(wanted, state) if isinstance(state, Path) else state
+    assert state.places.is_shared or wanted.pods is None, "the folder was opened without `state_of`"
     hosts = hosts_of(wanted)
     try:
         async with open_through(hosts, wanted, state, warnings) as context:
