@@ -41,7 +41,7 @@ def keep_in_secret(wanted: ClusterSpec, root: Path) -> None:
         for kind, name in ((SECRET, f"{wanted.name}-state"), (LEASE, f"{wanted.name}-lock"))
     )
     # Certificates of others are checked as files, wherever they come from.
-    copied = (f"{IMPORTED}/", OPERATOR_CERTIFICATE.name) if wanted.tls.given else ()
+    copied = (f"{IMPORTED}/", OPERATOR_CERTIFICATE.name) if wanted.tls.issuer.provided_files else ()
     before = store_at(root)
     if isinstance(before, RecordSecret) and (before.secret, before.copied) == (secret, copied):
         before.forget()  # it may hold the lock
