@@ -1,11 +1,11 @@
 """What each drawn action means in the present state: a command line, an edit, or a fault."""
 
 import shlex
-import shutil
 
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun
-from tests.simulation.drawing import DAYS, EDITS, FAULTS
+from tests.simulation import in_pods
+from tests.simulation.drawing import DAYS, FAULTS
 from tests.simulation.site import AUTH, NAMES
 from tests.simulation.variants import RELEASES
 
@@ -20,10 +20,10 @@ def one_of(choices, pick):
 
 def prepare(user, action):
     """Carry out a fault or an edit. Returns the command to type, or None."""
-    if action.name in FAULTS:
+    if action.name in (*FAULTS, *in_pods.FAULTS):
         fault(user, action.name, action.pick)
         return None
-    if action.name in EDITS:
+    if action.name.startswith("edit "):
         return edit(user, action.name.split()[1], action.pick) and "apply"
     arguments = arguments_of(user, action.name, action.pick)
     return None if arguments is None else f"{action.name} {arguments}"
@@ -40,6 +40,10 @@ def arguments_of(user, command, pick):
     name, option = one_of(members, pick)["name"], pick // 15  # the latter is 0 to 3
     is_external = site.variant.origin == "external"
     match command:
+        case "member add" if site.variant.in_pods:
+            return new_name(user)
+        case "member replace" if site.variant.in_pods:
+            return name
         case "member add":
             return f"{new_name(user)} {spare[0]}"
         case "member remove" | "member move-leader":
@@ -110,13 +114,17 @@ def upgrade_to(user, pick):
         default=(3, 6),
     )
     release = one_of(RELEASES[2:] if line >= (3, 6) else RELEASES, pick)
+    if user.site.variant.in_pods:
+        return release
     return f"{release} --etcd-dir {user.site.binaries(release)}"
 
 
 def lose_state(user):
     user.say("goes on with the same cluster file on another machine, without the state directory")
     user.notes.add("state lost")
-    shutil.rmtree(user.site.state, ignore_errors=True)
+    user.site.lose_local_state()
+    if user.site.variant.in_pods:
+        in_pods.lose_state(user)
     return True
 
 
@@ -142,8 +150,20 @@ def edit(user, subject, pick):
             ).exists():
                 path.write_text(f"changed-by-hand-{pick}\n")
                 what = f"writes a new password into passwords/{path.name}"
+            case "members" if isinstance(members, int):
+                document["members"] = one_of(
+                    [each for each in range(1, 6) if each != members], pick
+                )
+                what = f"sets members to {document['members']}"
+            case "size" if site.variant.in_pods:
+                size = f"{8 + len(user.results)}Gi"
+                document["hosts"]["kubernetes"]["storage"] = {"size": size}
+                what = f"sets storage.size to {size}"
             case "members" if pick % 2 and len(members) > 1:
                 what = f"deletes {members.pop(pick % len(members))['name']} from the cluster file"
+            case "members" if site.variant.in_pods:
+                members.append({"name": new_name(user)})
+                what = f"adds {members[-1]['name']} to the cluster file"
             case "members":
                 members.append({"name": new_name(user), "host": user.spare_hosts()[0]})
                 what = f"adds {members[-1]['name']} on {members[-1]['host']} to the cluster file"
@@ -164,6 +184,9 @@ def fault(user, name, pick):
     world, member = user.world, one_of(user.members, pick)
     machine, who = world.machines[member["host"]], f"{member['name']} ({member['host']})"
     match name:
+        case _ if world.kubernetes and in_pods.fault(user, name, member["name"]):
+            world.settle()
+            world.promises.forget_destroyed(world.machines.values())
         case "stop" | "wipe":
             user.say(f"{who} {'is stopped' if name == 'stop' else 'loses its data'}")
             for service in machine.services.values():

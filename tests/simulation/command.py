@@ -7,8 +7,9 @@ import os
 import time
 from collections import Counter, defaultdict
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 
-from tests.simulation.drawing import draw
+from tests.simulation import drawing
 from tests.simulation.sequence import FAILED, live, shrink, story
 from tests.simulation.site import open_site
 
@@ -23,10 +24,11 @@ def asked():
     parser.add_argument(
         "--shrink", type=int, default=5, metavar="N", help="shrink and print N kinds of failure"
     )
+    parser.add_argument("--pods", action="store_true", help="all clusters run in Kubernetes")
     return parser.parse_args()
 
 
-def run_share(seeds):
+def run_share(draw, seeds):
     """Returns counts, the seeds of each kind of failure, and the processor time."""
     counts, failures, began = Counter(), defaultdict(list), time.process_time()
     with open_site() as site:
@@ -43,7 +45,7 @@ def run_share(seeds):
     return counts, failures, time.process_time() - began
 
 
-def shrunk_story(seed):
+def shrunk_story(draw, seed):
     with open_site() as site:
         sequence = draw(seed)
         run = live(site, sequence)
@@ -68,22 +70,23 @@ def print_counts(counts):
 
 def command(options):
     """Returns the exit code."""
+    draw = partial(drawing.draw, only_pods=options.pods)
     if options.runs == 1:
-        text, ending = shrunk_story(options.seed)
+        text, ending = shrunk_story(draw, options.seed)
         print(text)
         return int(ending == FAILED)
     seeds = range(options.seed, options.seed + options.runs)
     counts, failures, seconds = Counter(), defaultdict(list), 0.0
     with ProcessPoolExecutor(options.processes, multiprocessing.get_context("spawn")) as pool:
         shares = [seeds[first :: options.processes] for first in range(options.processes)]
-        for own_counts, own_failures, own_seconds in pool.map(run_share, shares):
+        for own_counts, own_failures, own_seconds in pool.map(partial(run_share, draw), shares):
             counts += own_counts
             seconds += own_seconds
             for kind, failed in own_failures.items():
                 failures[kind] += failed
         kinds = sorted(failures, key=lambda kind: -len(failures[kind]))
         for text, _ in pool.map(
-            shrunk_story, [min(failures[kind]) for kind in kinds[: options.shrink]]
+            partial(shrunk_story, draw), [min(failures[kind]) for kind in kinds[: options.shrink]]
         ):
             print(text, end="\n\n", flush=True)
     print_counts(counts)

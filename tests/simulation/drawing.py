@@ -3,6 +3,7 @@
 import random
 from dataclasses import dataclass, replace
 
+from tests.simulation import in_pods
 from tests.simulation.commands import CHANGING, LOOKING, OF_EXTERNAL_CLUSTERS
 from tests.simulation.variants import Variant, draw_variant
 
@@ -67,10 +68,19 @@ class Sequence:
     hosts_return: bool = True  # at the end; otherwise lost ones are gone for good
 
 
-def draw(seed):
+def draw(seed, *, only_pods=False):
     chance = random.Random(seed)
     variant = draw_variant(chance)
-    weights = CHANGING | EDITS | dict.fromkeys(LOOKING, 0.4)
+    if only_pods:
+        tls = "off" if variant.tls == "off" else "own"
+        selection = variant.selection.replace("--endpoints", "-f")
+        variant = replace(
+            variant, origin="built", tls=tls, consumers=False, selection=selection, in_pods=True
+        )
+    weights, faults = CHANGING | EDITS | dict.fromkeys(LOOKING, 0.4), FAULTS
+    if variant.in_pods:
+        weights = {name: each for name, each in weights.items() if name not in in_pods.NOT_DRAWN}
+        weights, faults = weights | {"edit members": 4, "edit size": 1}, FAULTS | in_pods.FAULTS
     if variant.origin == "external":
         weights = {name: weights[name] for name in (*OF_EXTERNAL_CLUSTERS, "status", "doctor")}
     else:
@@ -81,7 +91,7 @@ def draw(seed):
     for _ in range(chance.randint(1, 4)):
         name = weighted(chance, weights)
         while chance.random() < 0.25:
-            actions.append(Action(weighted(chance, FAULTS), chance.randrange(PICKS)))
+            actions.append(Action(weighted(chance, faults), chance.randrange(PICKS)))
         if chance.random() < 0.7:
             actions += occasion(name, variant, chance)
         actions.append(draw_command(name, chance))

@@ -2,8 +2,12 @@
 
 import re
 
+from tests.simulation import in_pods
+
 
 def remove_members(user, document, names):
+    if isinstance(document["members"], int):
+        document["members"] = [{"name": name} for name in in_pods.member_names(document)]
     document["members"] = [each for each in document["members"] if each["name"] not in names]
 
 
@@ -12,8 +16,9 @@ def set_mode(user, document, names):
 
 
 def set_release(user, document, names):
-    directory = str(user.site.binaries(names[0]))
-    document["etcd"] |= {"version": names[0], "source": {"directory": directory}}
+    document["etcd"]["version"] = names[0]
+    if not user.site.variant.in_pods:
+        document["etcd"]["source"] = {"directory": str(user.site.binaries(names[0]))}
 
 
 def restore_host(user, document, names):

@@ -27,9 +27,16 @@ def problems(user):
         yield from differences(user, user.site.read(), store, group)
 
 
+def host_of(world, process):
+    """For a pod, its node."""
+    for machine in world.machines.values():
+        if any(each.process is process for each in machine.services.values()):
+            return machine.address
+
+
 def differences(user, document, store, group):
-    expected = {(each["name"], each["host"]) for each in document["members"]}
-    if {(each.options["name"], each.machine.address) for each in group} != expected:
+    expected = {(each["name"], each["host"]) for each in user.members}
+    if {(each.options["name"], host_of(user.world, each)) for each in group} != expected:
         yield "the members are not those of the cluster file"
     scheme = "http" if document.get("tls", {}).get("mode") == "off" else "https"
     operations = document["etcd"].get("options", {}).get("max-txn-ops", "")
@@ -46,8 +53,8 @@ def differences(user, document, store, group):
     if "auth" in document and store.has_auth != document["auth"].get("enabled", True):
         yield "auth is not as in the cluster file"
     elif "auth" in document and store.has_auth:
-        path = user.site.state / "passwords/web"
-        if not path.exists() or store.users.get("web", [None])[0] != path.read_text().strip():
+        password = user.site.password_of("web")
+        if store.users.get("web", [None])[0] != password:
             yield "a user has another password than its file"
     if "consumers" in document:
         if why := why_not_served(user.site.stage.network, user.world.machines[PATRONI_HOST]):

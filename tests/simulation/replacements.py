@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.kdf import scrypt
 import etcdpilot
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
+from etcdpilot.kube import forwarding, opening
 from etcdpilot.libs.salvage import salvaging
 from etcdpilot.model import member_refs
 from etcdpilot.model.addresses import MemberUrl
@@ -33,10 +34,12 @@ from etcdpilot.observing import clock, consumers, found_members, handshake, list
 from etcdpilot.pki import reading
 from etcdpilot.releases import local_binaries, waiting
 from etcdpilot.rendering import marker, running
+from etcdpilot.state import lease
 from etcdpilot.state.declaring import Stored
 from etcdpilot.workflows import asking, backups, cluster_file
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated, start_evidence_of
+from tests.simulation.world.kubernetes.api import MemoryKube
 from tests.simulation.world.network import Network
 from tests.simulation.world.patroni import PatroniHost
 from tests.simulation.world.salvage import position_of, salvaged
@@ -64,7 +67,7 @@ class Stage:
     """Connects the replaced names with the world of the present sequence."""
 
     def __init__(self, traveller):
-        self.traveller = traveller
+        self.traveller, self.kube = traveller, MemoryKube(self)
 
     def enter(self, world, seed):
         self.world, self.network, self.chance = world, Network(world), random.Random(seed)
@@ -96,6 +99,8 @@ def of_etcdpilot(stage):
     return {
         ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),
         connections.Connection: lambda *given: MemoryConnection(stage.network, *given),
+        opening.open_api: lambda *_: stage.kube,
+        forwarding.forward_into: lambda *_: None,  # the network knows the names of pods
         consumer_host.open_consumer: stage.open_consumer,
         handshake.shake_hands: lambda *given, **more: stage.network.shake_hands(*given, **more),
         handshake.served_chain: lambda *given: stage.network.served_chain(*given),
@@ -130,6 +135,7 @@ def on_network(stage, kind):
 def of_others(stage):
     """The owner, its attribute, and what takes its place."""
     threads = SimpleNamespace(Thread=InlineThread, Semaphore=threading.Semaphore)
+    idle = SimpleNamespace(start=lambda: None, join=lambda: None)
     real_scrypt = scrypt.Scrypt
 
     return (
@@ -143,6 +149,9 @@ def of_others(stage):
         (time, "monotonic", lambda: stage.world.seconds),
         (time, "clock_gettime", lambda _: stage.world.seconds),
         (asking, "threading", threads),
+        # No other command waits for the Lease, so it is only renewed when it is confirmed.
+        (lease, "threading", SimpleNamespace(**vars(threading) | {"Thread": lambda **_: idle})),
+        (lease.LeaseClock, "sleep", lambda _, seconds: stage.world.pass_time(seconds)),
         (fast_stream, "threading", threads),
         (Stored, "value_of", lru_cache(1024)(Stored.value_of)),
         (MemberUrl, "parse", staticmethod(lru_cache(1024)(MemberUrl.parse))),

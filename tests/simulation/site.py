@@ -10,11 +10,14 @@ from unittest import mock
 
 import yaml
 
-from tests.simulation import company, folder
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.store import ELSEWHERE
+from tests.simulation import company, folder, in_pods
 from tests.simulation.replacements import simulated
 from tests.simulation.terminal import CLUSTER, Command
 from tests.simulation.variants import BEFORE_3_5, HOSTS, PATRONI_HOST, RELEASES, Variant
 from tests.simulation.world import patroni
+from tests.simulation.world.kubernetes.control import Kubernetes
 from tests.simulation.world.machine import File
 from tests.simulation.world.world import World
 
@@ -83,13 +86,25 @@ class Site:
         world, files, self.authority = self.built[kind]
         os.chdir(self.root)
         folder.put_back(self.home, files)
+        ELSEWHERE.clear()
         if variant.selection == "--state":
             (self.file.parent / ".etcdpilot" / CLUSTER).rename(self.state)
         os.chdir(self.file.parent if variant.selection == "directory" else self.home)
         self.stage.enter(pickle.loads(world), seed)
 
     def run(self, words, killed_at=0, between_steps=lambda: None):
-        return Command(self.stage, self.home, killed_at, between_steps).run(tuple(words))
+        """Like a new process, it knows nothing of the state in a Secret."""
+        ELSEWHERE.clear()
+        result = Command(self.stage, self.home, killed_at, between_steps).run(tuple(words))
+        for store in ELSEWHERE.values():
+            store.forget()
+        return result
+
+    def lose_local_state(self):
+        shutil.rmtree(self.state, ignore_errors=True)
+
+    def password_of(self, user):
+        return (StateFolder(self.state).store.read(f"passwords/{user}") or b"").decode().strip()
 
     def read(self):
         document = yaml.load(self.file.read_text(), yaml.CSafeLoader)
@@ -182,14 +197,16 @@ class Site:
             "requested": {"certificates": "requested"},
         }
         members = [{"name": name, "host": host} for name, host in self.first_members.items()]
-        self.write(
-            {
-                "name": CLUSTER,
-                "etcd": {"version": self.variant.release},
-                "tls": tls[self.variant.tls],
-                "members": members,
-            }
-        )
+        document = {
+            "name": CLUSTER,
+            "etcd": {"version": self.variant.release},
+            "tls": tls[self.variant.tls],
+            "members": members,
+        }
+        if self.variant.in_pods:
+            self.world.kubernetes = Kubernetes(self.world, in_pods.NODES)
+            document |= {"hosts": in_pods.HOSTS_SECTION, "members": len(members)}
+        self.write(document)
 
     def run_by_hand(self):
         scheme = "https" if self.authority else "http"
@@ -241,6 +258,8 @@ class Site:
                 "automatic": ["certificates", "defragment", "nospace", "learners", "replace"],
                 "spare": [HOSTS[-1]],
             }
+            if self.variant.in_pods:
+                del document["etcd"]["source"], document["upkeep"]["spare"]
             if self.variant.auth:
                 document["auth"] = AUTH
             if self.variant.consumers:
@@ -281,4 +300,5 @@ def open_site():
         ):
             yield Site(root, stage)
     finally:
+        ELSEWHERE.clear()
         shutil.rmtree(root)

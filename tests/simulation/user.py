@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun
-from tests.simulation import advice, company, folder
+from tests.simulation import advice, company, folder, in_pods
 from tests.simulation.commands import LOOKING, STOPPING
 from tests.simulation.terminal import KILLED, Result
 from tests.simulation.variants import HOSTS
@@ -162,6 +162,8 @@ class User:
     @property
     def members(self):
         """Those of the cluster file; of an external cluster, those that were last in it."""
+        if self.site.variant.in_pods:
+            return in_pods.members_of(self.site)
         if self.site.variant.origin != "external":
             return self.site.read()["members"]
         stores = (

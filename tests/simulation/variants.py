@@ -1,6 +1,7 @@
 """The kinds of cluster with which a sequence can begin, and how the user selects it."""
 
-from dataclasses import dataclass
+import random
+from dataclasses import dataclass, replace
 
 OLD, OLD_PATCHED, NEW, NEW_PATCHED = RELEASES = ("3.5.35", "3.5.36", "3.6.16", "3.6.17")
 BEFORE_3_5 = ("3.1.20", "3.2.32", "3.3.27", "3.4.45")
@@ -22,6 +23,7 @@ class Variant:
     members: int = 3
     release: str = OLD
     selection: str = "directory"  # -f; --state: with both options; --endpoints
+    in_pods: bool = False
 
     @property
     def has_outside_ca(self):
@@ -29,7 +31,7 @@ class Variant:
 
     @property
     def traits(self):
-        extras = [name for name in ("auth", "consumers") if getattr(self, name)]
+        extras = [name for name in ("auth", "consumers", "in_pods") if getattr(self, name)]
         return [
             self.origin,
             f"tls {self.tls}",
@@ -38,6 +40,14 @@ class Variant:
             self.release,
             f"selected by {self.selection}",
         ]
+
+
+def perhaps_in_pods(variant, seed):
+    """A third of the clusters that etcdpilot builds with its own CAs, or without TLS."""
+    is_possible = variant.origin == "built" and not variant.has_outside_ca
+    if is_possible and random.Random(f"pods {seed}").random() < 1 / 3:
+        return replace(variant, in_pods=True, consumers=False)
+    return variant
 
 
 def draw_variant(chance):

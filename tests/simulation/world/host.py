@@ -305,12 +305,8 @@ class MemoryHost:
                 return
             if restoration.programs not in machine.releases:
                 raise self.failed(f"there is neither etcdutl nor etcdctl in {restoration.programs}")
-            flags = dict(flag[2:].partition("=")[::2] for flag in restoration.flags)
-            store, source = self.world.databases[Path(restoration.snapshot).read_bytes()[-32:]]
-            members = raft.first_members(flags["initial-cluster"], flags["initial-cluster-token"])
-            own = next(each for each in members.values() if each.name == flags["name"])
-            store = store.restored(members, int(flags.get("bump-revision", 0)))
-            data = Data(own.id, cluster_id(members), store, source=source)
+            snapshot = Path(restoration.snapshot).read_bytes()
+            data = restored_data(self.world, snapshot, restoration.flags)
             machine.prepared[restoration.data] = restoration.mark, data
 
     async def place_data(self, path, mark, *, user):
@@ -355,6 +351,16 @@ class MemoryHost:
     def holder(self, lock):
         owner, renewed, step = self.machine.locks[lock.cluster]
         return f"{int(self.world.seconds - renewed)}\n{owner}\n{step}"
+
+
+def restored_data(world, snapshot, arguments):
+    """What `etcdutl snapshot restore` writes."""
+    flags = dict(flag[2:].partition("=")[::2] for flag in arguments)
+    store, source = world.databases[snapshot[-32:]]
+    members = raft.first_members(flags["initial-cluster"], flags["initial-cluster-token"])
+    own = next(each for each in members.values() if each.name == flags["name"])
+    store = store.restored(members, int(flags.get("bump-revision", 0)))
+    return Data(own.id, cluster_id(members), store, source=source)
 
 
 def sent_files(machine, mark, with_units, *paths):

@@ -41,7 +41,7 @@ class Network:
     def listener(self, host, port):
         if host == "127.0.0.1" and port <= len(self.tunnels):
             host, port = self.tunnels[port - 1]
-        machine = self.world.machines.get(host)
+        machine = self.world.machine_at(host)
         if machine is None or self.world.controller.is_dead:
             return None
         for process in (*(each.process for each in machine.services.values()), machine.trial):

@@ -124,6 +124,8 @@ def first_members(initial_cluster, token):
 def new_data(process, others, now):
     """What etcd does with an empty data directory."""
     options = process.options
+    if "://" not in options["initial-cluster"]:
+        raise StartFailed(f"URL scheme must be http or https: {options['initial-cluster']}")
     listed = first_members(options["initial-cluster"], options.get("initial-cluster-token", ""))
     own = next((each for each in listed.values() if each.name == options["name"]), None)
     if own is None:

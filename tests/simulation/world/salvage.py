@@ -7,7 +7,7 @@ from etcdpilot.libs.snapshot.mvcc import live_count, read_revisions
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from tests.simulation.world.database import sealed
 
-DAMAGED = "damaged"  # an empty file beside the copy of a database
+DAMAGED = "0000000000000000-0000000000000000.snap"  # an empty file beside the copy of a database
 
 
 def position_of(database):

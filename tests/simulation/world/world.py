@@ -38,6 +38,7 @@ class World:
         self.tokens = {}  # the user, and the processes that know it
         self.databases = {}  # by their SHA-256: the store, and where it came from
         self.is_paused = False  # the failover of Patroni
+        self.kubernetes = None
         self.promises = Promises()
         self.controller = Controller()
 
@@ -60,6 +61,8 @@ class World:
         self.controller.time_moved()
         if self.start_services():
             self.settle()
+        elif self.kubernetes:
+            self.kubernetes.report()
         for leader in self.leaders:
             for lease in leader.store.leases:
                 if self.lease_ends.get(lease, 0) < self.seconds:
@@ -84,6 +87,8 @@ class World:
         self.leaders = raft.elect(self.processes)
         for leader in self.leaders:
             self.promises.check_leader(leader)
+        if self.kubernetes:
+            self.kubernetes.report()
         if (leader := self.leader) and not leader.store.is_full:
             writes = leader.store.writes | self.promises.acknowledge()
             raft.replicate(leader, leader.store.put(CLIENT_KEY, b"", writes=writes))
@@ -104,13 +109,15 @@ class World:
     # ---- services ----
 
     def start_services(self):
-        """Returns whether one has started."""
-        running = len(self.processes)
+        """Returns whether a process has started or ended."""
+        running = list(self.processes)
+        if self.kubernetes:
+            self.kubernetes.react()
         for machine in self.machines.values():
             for name, service in machine.services.items():
                 if service.is_wanted and not service.process and service.next_start <= self.seconds:
                     self.start_service(machine, name, service)
-        return len(self.processes) > running
+        return self.processes != running
 
     def start_service(self, machine, name, service):
         unit = machine.unit(name)
@@ -118,22 +125,28 @@ class World:
             return
         try:
             process = machine.new_process(unit, self.number(), self.now)
-            path = process.options["data-dir"]
-            if machine.data.get(path) is None:
-                machine.data[path] = raft.new_data(process, self.processes, self.now)
-            process.data = machine.data[path]
-            if process.data.is_damaged:
-                raise StartFailed(PANIC)
-            if process.line < process.store.line:
-                raise StartFailed(
-                    "invalid downgrade; server version is lower than determined cluster version"
-                )
+            self.open_data(process, machine.data, process.options["data-dir"])
         except StartFailed as failure:
             service.failure, service.next_start = str(failure), self.seconds + RESTART_SECONDS
             service.restarts += 1
         else:
             service.process, service.failure = process, ""
             self.processes.append(process)
+
+    def open_data(self, process, places, path):
+        if places.get(path) is None:
+            places[path] = raft.new_data(process, self.processes, self.now)
+        process.data = places[path]
+        if process.data.is_damaged:
+            raise StartFailed(PANIC)
+        if process.line < process.store.line:
+            raise StartFailed(
+                "invalid downgrade; server version is lower than determined cluster version"
+            )
+
+    def machine_at(self, host):
+        """A host, or a pod."""
+        return self.machines.get(host) or (self.kubernetes and self.kubernetes.machine_at(host))
 
     def start(self, service):
         service.is_wanted, service.next_start = True, 0.0

@@ -1,0 +1,1 @@
+"""A simulated Kubernetes, whose nodes are the machines of the world."""

@@ -1,0 +1,177 @@
+"""Stands for `KubeApi`."""
+
+import asyncio
+from contextlib import closing, contextmanager
+
+from etcdpilot.kube.errors import KubeRejected, KubeUnreachable
+from etcdpilot.kube.interface import ExecOutcome
+from tests.simulation.world.host import NotSimulated, restored_data
+from tests.simulation.world.kubernetes.objects import (
+    NAMESPACE,
+    SERVER,
+    copied,
+    field_of,
+    labels_of,
+    merged,
+    selects,
+)
+from tests.simulation.world.salvage import DAMAGED
+from tests.simulation.world.time import VirtualLoop
+
+
+class MemoryKube:
+    server, context, namespace, inside = SERVER, "", NAMESPACE, False
+
+    def __init__(self, stage):
+        self.stage = stage
+
+    @property
+    def world(self):
+        return self.stage.world
+
+    @property
+    def kubernetes(self):
+        if self.world.controller.is_dead:
+            raise KubeUnreachable(SERVER, "The command is dead.")
+        return self.world.kubernetes
+
+    def blocking(self, work):
+        outer = asyncio._get_running_loop()
+        asyncio._set_running_loop(None)
+        try:
+            with closing(VirtualLoop(self.world)) as loop:
+                return loop.run_until_complete(work)
+        finally:
+            asyncio._set_running_loop(outer)
+
+    @contextmanager
+    def changing(self, verb, kind, name, *, stops=False):
+        """The state and the lock are not part of the cluster."""
+        self.world.controller.moment()
+        objects = self.kubernetes.objects
+        if kind == "Lease" or "-state" in name:
+            yield objects
+            self.world.changes += 1
+            self.world.controller.moment()
+            return
+        with self.world.change(f"{verb} {kind.lower()}/{name}", stops=stops):
+            yield objects
+
+    # ---- objects ----
+
+    async def get(self, kind, namespace, name):
+        return copied(self.kubernetes.objects.get(kind.name, name, namespace))
+
+    async def list(self, kind, namespace, *, labels="", fields=""):
+        return [
+            copied(each)
+            for each in self.kubernetes.objects.all(kind.name)
+            if namespace in ("", each["metadata"].get("namespace"))
+            and selects(labels, labels_of(each).get)
+            and selects(fields, lambda path, each=each: field_of(each, path))
+        ]
+
+    def write(self, verb, document):
+        with self.changing(verb, document["kind"], document["metadata"]["name"]) as objects:
+            return copied(getattr(objects, verb)(document))
+
+    async def create(self, document):
+        return self.write("create", document)
+
+    async def replace(self, document):
+        return self.write("replace", document)
+
+    async def apply(self, document):
+        return self.write("apply", document)
+
+    async def patch(self, kind, namespace, name, change):
+        with self.changing("patch", kind.name, name, stops=True) as objects:
+            found = objects.require(kind.name, namespace, name, {})
+            return copied(objects.replace(merged(found, change)))
+
+    async def delete(self, kind, namespace, name, *, uid="", version="", force=False):
+        if self.kubernetes.objects.get(kind.name, name, namespace) is None:
+            return False
+        if kind.name == "PersistentVolumeClaim":
+            self.world.promises.broken.append("A command has deleted a volume.")
+        with self.changing("delete", kind.name, name, stops=True) as objects:
+            found = objects.require(
+                kind.name, namespace, name, {"uid": uid, "resourceVersion": version}
+            )
+            self.kubernetes.delete(found, force=force)
+        return True
+
+    async def evict(self, namespace, pod, *, uid=""):
+        if (found := self.kubernetes.objects.get("Pod", pod, namespace)) is None:
+            return True
+        self.kubernetes.objects.require("Pod", namespace, pod, {"uid": uid})
+        if not self.kubernetes.may_evict(found):
+            return False
+        with self.changing("evict", "Pod", pod, stops=True):
+            self.kubernetes.delete(found)
+        return True
+
+    # ---- through the kubelet ----
+
+    def sandbox(self, namespace, pod):
+        sandbox = self.kubernetes.sandbox_of(
+            self.kubernetes.objects.require("Pod", namespace, pod, {})
+        )
+        if sandbox is None or not sandbox.starts:
+            raise KubeRejected(SERVER, f"The container of {pod} is waiting to start.")
+        if not sandbox.node.is_on:
+            raise KubeUnreachable(SERVER, f"The node of {pod} does not answer.")
+        return sandbox
+
+    async def logs(self, namespace, pod, *, container="", lines=200, previous=False):
+        sandbox = self.sandbox(namespace, pod)
+        return "" if sandbox.started and not previous else sandbox.log
+
+    async def forward(self, namespace, pod, port):
+        return Upload(self.sandbox(namespace, pod))
+
+    async def exec(self, namespace, pod, command, *, container="", stdout=None):
+        sandbox = self.sandbox(namespace, pod)
+        if not sandbox.started:
+            raise KubeRejected(SERVER, f"The container of {pod} does not run.")
+        match command:
+            case (_, "snapshot", "restore", _, _, *flags):
+                with self.changing("restore a snapshot in", "Pod", pod):
+                    volume = sandbox.volume
+                    volume.node.data[volume.key] = restored_data(
+                        self.world, sandbox.received, flags
+                    )
+            case ("sh", "-c", script, _, mark, _) if "member/wal" in script:
+                if (data := sandbox.volume.data) is None:
+                    return ExecOutcome(2, b"", b"sh: can't cd to the data directory")
+                await stdout(self.files_of(data, mark.encode()))
+            case (_, "check", "v2store", *_):
+                pass
+            case _:
+                raise NotSimulated(f"{command[:3]} in a pod")
+        return ExecOutcome(0, b"", b"")
+
+    def files_of(self, data, mark):
+        """The database contains the whole log."""
+        files = {"db": self.world.database(data.store, "survivor")}
+        files |= {DAMAGED: b""} if data.is_damaged else {}
+        parts = (
+            mark + f"member/snap/{name}".encode() + mark + each for name, each in files.items()
+        )
+        return b"".join((*parts, mark, mark))
+
+
+class Upload:
+    """A connection to the peer port of the etcd that receives a snapshot."""
+
+    def __init__(self, sandbox):
+        self.sandbox = sandbox
+
+    async def write(self, data):
+        self.sandbox.received += data
+
+    async def read(self):
+        return b"HTTP/1.1 204 No Content\r\n\r\n"
+
+    async def close(self):
+        pass
