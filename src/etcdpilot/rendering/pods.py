@@ -77,6 +77,8 @@ def voters_of(cluster: str) -> dict[str, str]:
 
 
 def labels_of(cluster: str, member: str = "") -> dict[str, str]:
+    """Without app.kubernetes.io/instance: Argo CD deletes what has the name of its application
+    there, but is not in Git."""
     own = members_of(cluster) | {MEMBER_LABEL: plain_name(member)} if member else {}
     return {
         "app.kubernetes.io/name": "etcd",
