@@ -78,6 +78,7 @@ from tests.unit.doctor_evidence import (
     on_host,
     slow,
 )
+from tests.unit.pod_evidence import POD_FAULTS
 from tests.unit.start_evidence import FAILED_STARTS
 
 RESTART = RestartMember("m2", "its options changed")
@@ -125,6 +126,7 @@ WITHOUT_SAN = Finding("TLS-003", Severity.ERROR, "m3", "No SAN.", "", "Add it.",
 # For each fault: the evidence, and the code and the place of the finding that must come first.
 FAULTS: dict[str, Fault] = {
     **FAILED_STARTS,
+    **POD_FAULTS,
     "a member was killed": (
         cluster_evidence(dead(2)),
         "CLU-004",

@@ -315,10 +315,11 @@ async def test_a_watch_resumes_and_misses_no_deletion_in_a_compacted_history(tmp
     assert "resourceVersion=3" in server.asked[3][1]
 
 
-async def test_a_forbidden_forward_is_not_taken_for_a_closed_port(tmp_path, server):
-    server.answers = [(403, {"message": "no"})]
+async def test_a_broken_forward_is_not_taken_for_a_closed_port(tmp_path, server):
+    server.answers = [(500, {"message": "dialing the kubelet: connection refused"})]
     with through_pods(client(tmp_path, server), "n"):
-        with pytest.raises(OSError, match="get pods/portforward etcd-0") as raised:
+        with pytest.raises(OSError, match="forward to its pod fails") as raised:
             await dialing.connect("etcd-0.etcd.n.svc.cluster.local", 2379)
         assert not isinstance(raised.value, ConnectionRefusedError)
+        assert "refused" not in str(raised.value)
         assert dialing.DETOURS[-1].port_to("etcd-0.etcd.other.svc", 2379) is None

@@ -16,6 +16,7 @@ from etcdpilot.model.selection import Selection
 # A `Selection` has fields for these. The value of --user may contain a password.
 SELECTING = {"--file", "--state", "--endpoints", "--cacert", "--cert", "--key", "--user"}
 SELECTING_HOSTS = {"external_hosts", "external_identity"}  # some have another --host
+SELECTING_PODS = {"external_pods", "external_context", "external_kubeconfig"}
 # Consent to one plan is no consent to the plan that the advice leads to.
 CONSENT = {"--yes", "--yes-i-mean"}
 
@@ -48,7 +49,7 @@ def with_given(cluster: Selection, ctx: click.Context) -> Selection:
     typed, _, _ = ctx.command.make_parser(ctx).parse_args([*ctx.meta.get(TYPED, ())])
     for each in ctx.command.params:
         name, value = max(each.opts, key=len), typed.get(each.name or "")
-        if each.name in SELECTING_HOSTS:
+        if each.name in SELECTING_HOSTS | SELECTING_PODS:
             continue
         if not isinstance(value, str | int | list | tuple) or name in SELECTING | CONSENT:
             continue

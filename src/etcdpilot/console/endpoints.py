@@ -23,7 +23,7 @@ from etcdpilot.console.selecting import (
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.selection import HostsAsked, Selection
+from etcdpilot.model.selection import HostsAsked, PodsAsked, Selection
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.workflows.selected import SelectedCluster
@@ -34,12 +34,11 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.managers import Manager
     from etcdpilot.workflows.execute import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.opening import ClusterContext
-
-    pass
+    from etcdpilot.workflows.over_pods import FoundPods
 
 PASSWORD = "ETCDPILOT_PASSWORD"
 MOST_SHOWN = 4
-ON_HOSTS = "etcdpilot.on_hosts"  # in `Context.meta`
+ON_HOSTS, IN_PODS = "etcdpilot.on_hosts", "etcdpilot.in_pods"  # in `Context.meta`
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,10 +56,14 @@ class ExternalCluster:
     described: SelectedCluster | None = None  # that file
     hosts: HostsAsked = HostsAsked()
     on_hosts: ClientConfig | None = None  # what was found there
+    pods: PodsAsked = PodsAsked()
+    in_pods: FoundPods | None = None
 
     @property
     def urls(self) -> tuple[str, ...]:
         """The endpoints with a scheme, which is optional in etcdctl."""
+        if self.in_pods is not None:
+            return self.in_pods.config.endpoints
         scheme = "https" if self.cacert or self.cert else "http"
         return tuple(each if "://" in each else f"{scheme}://{each}" for each in self.endpoints)
 
@@ -81,21 +84,21 @@ class ExternalCluster:
             user=(self.user or "").partition(":")[0],
             hosts=",".join(self.hosts.hosts),
             identity=self.hosts.identity,
+            pods=self.pods,
         )
 
     def config(self) -> ClientConfig:
         """Raises SpecError if the key of the certificate or the password of the user is missing."""
-        from etcdpilot.workflows.external import config_of
+        from etcdpilot.workflows.external import config_of, with_given
 
         user, password = self.login()
         access = ClientAccess(
             self.endpoints, self.cacert or "", self.cert or "", self.key or "", user or ""
         )
-        if self.on_hosts is None:
+        found = self.in_pods.config if self.in_pods else self.on_hosts
+        if found is None:
             return config_of(access, password)
-        from etcdpilot.workflows.over_ssh import with_given
-
-        return with_given(self.on_hosts, config_of(replace(access, endpoints=()), password))
+        return with_given(found, config_of(replace(access, endpoints=()), password))
 
     def log_in(self, connection: ClusterConnection) -> None:
         """Use --user for a cluster whose endpoints and certificates come from a cluster file."""
@@ -172,9 +175,12 @@ def hosts_of(endpoints: Iterable[str]) -> set[str]:
 def choose_cluster(
     file: str | None, state: str | None, external: ExternalCluster
 ) -> SelectedCluster | ExternalCluster:
-    """The first of these that exists: the cluster of --host, of --endpoints, of a cluster file, of
-    etcdctl's variables, or one that has a member on this machine."""
+    """The first of these that exists: the cluster of --pods, of --host, of --endpoints, of a
+    cluster file, of etcdctl's variables, or one that has a member on this machine."""
     variables = from_variables(os.environ)
+    if external.pods.pods:
+        select(external.selection(Selection()))
+        return in_pods(external)
     if external.hosts.hosts:
         select(external.selection(Selection()))
         return on_hosts(external)
@@ -246,6 +252,22 @@ def on_hosts(external: ExternalCluster) -> ExternalCluster:
     return replace(external, on_hosts=ctx.meta[ON_HOSTS])
 
 
+def in_pods(external: ExternalCluster) -> ExternalCluster:
+    """The ports are forwarded until the command ends."""
+    from etcdpilot.workflows.over_pods import reaching
+
+    if external.endpoints or external.hosts.hosts:
+        raise SpecError(
+            "--pods cannot be used together with --endpoints or --host.", remedy="Pass only one."
+        )
+    ctx, external = click.get_current_context(), external.with_password()
+    if IN_PODS not in ctx.meta:
+        ctx.meta[IN_PODS] = ctx.with_resource(reaching(external.pods, external.config()))
+        for note in ctx.meta[IN_PODS].notes:
+            print_note(clean(note))
+    return replace(external, in_pods=ctx.meta[IN_PODS])
+
+
 def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
     """The cluster that has a member here. Raises `missing` if there is none, if there are several,
     or if this user cannot use it."""
@@ -277,9 +299,7 @@ def on_this_machine(missing: NoClusterFile) -> ExternalCluster:
             "--cacert, --cert and --key."
         )
     elif not found:
-        missing.advice += (
-            "\nOr pass --endpoints, or --host for SSH, to use a cluster that something else built."
-        )
+        missing.advice += "\nOr pass --endpoints, --host for SSH, or --pods, to use a cluster that something else built."
     else:
         ways = (f"    --endpoints {endpoints_of(each)[0]}" for each in found[:MOST_SHOWN])
         missing.advice += "\nOr choose one of the clusters that have members on this machine:\n"
@@ -299,7 +319,11 @@ def from_anywhere(chosen: SelectedCluster | ExternalCluster) -> Selection:
     if chosen.described:
         return from_anywhere(chosen.described)
     cacert, cert, key = map(absolute, (chosen.cacert, chosen.cert, chosen.key))
-    return replace(chosen, cacert=cacert, cert=cert, key=key).selection(Selection())
+    pods = replace(chosen.pods, kubeconfig=absolute(chosen.pods.kubeconfig))
+    if chosen.in_pods is not None:
+        place = f"{chosen.in_pods.kubectl.namespace}/{pods.name}"
+        pods = replace(pods, pods=place, context=chosen.in_pods.api.context)
+    return replace(chosen, cacert=cacert, cert=cert, key=key, pods=pods).selection(Selection())
 
 
 def print_note(what: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from enum import Enum
@@ -13,7 +14,7 @@ import click
 from etcdpilot.console.endpoints import PASSWORD, ExternalCluster, choose_cluster, split
 from etcdpilot.console.selecting import select_cluster
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.selection import HostsAsked
+from etcdpilot.model.selection import HostsAsked, PodsAsked
 from etcdpilot.workflows.selected import SelectedCluster
 
 Callback = Callable[..., Any]
@@ -90,7 +91,7 @@ def with_invocation(command: Callback) -> Callback:
         call = Invocation(
             given.pop("own_file", None) or before["file"],
             given.pop("own_state", None) or before["state"],
-            replace(external, hosts=hosts_asked(given)),
+            replace(external, hosts=hosts_asked(given), pods=pods_asked(given)),
             output == "json",
             given.pop("yes", False),
             given.pop("events", False),
@@ -109,6 +110,22 @@ def hosts_asked(given: dict[str, Any]) -> HostsAsked:
     if (named or identity or accept_new) and not hosts:
         raise click.UsageError("The host is missing. Name it: --host HOST")
     return HostsAsked(hosts, identity or "", accept_new)
+
+
+def pods_asked(given: dict[str, Any]) -> PodsAsked:
+    """Takes the options for Kubernetes out of `given`."""
+    values = [given.pop(f"external_{name}", None) for name in ("pods", "context", "kubeconfig")]
+    return checked_pods(*values) if any(x is not None for x in values) else PodsAsked()
+
+
+def checked_pods(pods: str | None, context: str | None, kubeconfig: str | None) -> PodsAsked:
+    if not pods:
+        raise click.UsageError("The pods are missing. Name them: --pods NAMESPACE/NAME")
+    if not re.fullmatch(r"([a-z0-9][a-z0-9-]*/)?[a-z0-9][a-z0-9.-]*", pods):
+        raise click.UsageError(
+            f"--pods takes the NAMESPACE/NAME of a StatefulSet or a Service, not {pods!r}."
+        )
+    return PodsAsked(pods, context or "", kubeconfig or "")
 
 
 def together(*options: Decorator) -> Decorator:
@@ -153,6 +170,25 @@ ENDPOINTS_ONLY = together(
         "external_user",
         metavar="NAME[:PASSWORD]",
         help=f"etcd user. The password is asked for, or read from ${PASSWORD}.",
+    ),
+    click.option(
+        "--pods",
+        "external_pods",
+        metavar="NAMESPACE/NAME",
+        help="Find etcd in the pods of this StatefulSet or Service, and reach it through forwarded ports. "
+        "No cluster file is needed.",
+    ),
+    click.option(
+        "--context",
+        "external_context",
+        metavar="NAME",
+        help="With --pods: context of the kubeconfig.",
+    ),
+    click.option(
+        "--kubeconfig",
+        "external_kubeconfig",
+        metavar="FILE",
+        help="With --pods: the kubeconfig, in place of $KUBECONFIG and ~/.kube/config.",
     ),
 )
 

@@ -114,6 +114,8 @@ def is_foreign(member: MemberEvidence) -> bool:
 def has_process(member: MemberEvidence, evidence: ClusterEvidence) -> bool | None:
     """None if its host was not observed."""
     host = evidence.host(member.name)
+    if host is None and evidence.pods and (pod := evidence.pods.of(member.name)):
+        return pod.condition.has_process
     return host.observed.value.runs if host and isinstance(host.observed, Known) else None
 
 

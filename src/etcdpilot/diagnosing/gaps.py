@@ -38,14 +38,22 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
 
         yield from start_gaps(evidence)
     yield from evidence.unseen_certificates
-    if evidence.installed:
-        yield from other_hosts(evidence)
-    elif not evidence.hosts:
-        yield "the hosts: this cluster is reached only through its endpoints"
+    yield from place_gaps(evidence)
     if len(answering) > 1:
         yield from missing("whether all members hold the same data", answering, "hash")
     if answering:
         yield from deep_gaps(evidence)
+
+
+def place_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
+    if evidence.pods is not None:
+        from etcdpilot.diagnosing.pod_faults import pod_gaps
+
+        yield from pod_gaps(evidence.pods)
+    elif evidence.installed:
+        yield from other_hosts(evidence)
+    elif not evidence.hosts:
+        yield "the hosts: this cluster is reached only through its endpoints"
 
 
 def lacks(evidence: ClusterEvidence, capability: Capability) -> str:

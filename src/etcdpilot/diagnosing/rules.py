@@ -78,6 +78,12 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         from etcdpilot.diagnosing.starts import with_failed_starts
 
         found = with_failed_starts(found, evidence)
+    if evidence.pods is not None:
+        from etcdpilot.diagnosing.pod_faults import with_pod_faults
+        from etcdpilot.diagnosing.pod_risks import pod_risks
+
+        found = with_pod_faults(found, evidence, evidence.pods)
+        found += pod_risks(evidence, evidence.pods)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
     return tuple(

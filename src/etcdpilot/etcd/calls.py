@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import grpc
 import grpc.aio
 
+from etcdpilot.etcd import dialing
 from etcdpilot.etcd.connection_problems import hanging, not_sent
 from etcdpilot.etcd.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.endpoints import Endpoint
@@ -269,7 +270,7 @@ class Calls:
         seconds that are left."""
         loop = asyncio.get_running_loop()
         until = loop.time() + limit
-        await self._connect(connection, method, min(CONNECT_SECONDS, limit))
+        await self._connect(connection, method, min(connect_seconds(), limit))
         metadata = await self.metadata(method, max(0.01, until - loop.time()))
         if self._before_change is not None and not method.repeatable:
             await self._before_change()
@@ -315,7 +316,7 @@ class Calls:
         self, connection: Connection, method: RpcMethod[Request, Answer], *request: Request
     ) -> Any:
         """Open a stream to one endpoint. The caller reads and cancels it. Raises TryFailed."""
-        await self._connect(connection, method, CONNECT_SECONDS)
+        await self._connect(connection, method, connect_seconds())
         metadata = await self.metadata(method, self.timeout)
         stream = connection.stub(method)(*request, metadata=metadata)
         STREAMS.add(stream)
@@ -325,7 +326,7 @@ class Calls:
         self, connection: Connection, method: RpcMethod[Request, Answer], request: bytes
     ) -> Any:
         """Open a stream that a thread reads: an iterator over the answers as bytes."""
-        await self._connect(connection, method, CONNECT_SECONDS)
+        await self._connect(connection, method, connect_seconds())
         return connection.raw_stream(method, request, await self.metadata(method, self.timeout))
 
     async def metadata(
@@ -390,3 +391,7 @@ async def failure_of_ended(connection: Connection, stream: Any) -> Failure:
     """Why a stream ended before the request was written."""
     code, text = await stream.code(), await stream.details()
     return Failure(str(connection.endpoint), code.name, text or "")
+
+
+def connect_seconds() -> float:
+    return CONNECT_SECONDS + dialing.opening_seconds()

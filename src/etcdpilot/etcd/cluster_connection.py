@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.login import Password
     from etcdpilot.model.advice import Advice
+    from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.state.installed import InstalledMember
 
 CONNECT_SECONDS = 0.8
@@ -46,6 +47,7 @@ class ClientConfig:
     password: str = field(default="", repr=False)
     installed: tuple[InstalledMember, ...] = ()
     unread_hosts: tuple[tuple[str, str], ...] = ()  # of --host, each with the reason
+    pods: Callable[[], Awaitable[PodsEvidence]] | None = None  # of --pods: looks at them
 
     @property
     def urls(self) -> dict[str, str]:
@@ -197,7 +199,7 @@ async def connect_once(endpoint: Endpoint, seconds: float) -> float:
     opening = asyncio.ensure_future(dialing.connect(endpoint.host, endpoint.port))
     # Wait in short steps. If this process is paused, for example on a busy machine, the pause
     # counts as one step only.
-    for _ in range(max(1, round(seconds / WAIT))):
+    for _ in range(max(1, round((seconds + dialing.opening_seconds()) / WAIT))):
         await asyncio.wait((opening,), timeout=WAIT)
         if opening.done():
             break
@@ -229,6 +231,10 @@ async def speaks_tls(endpoint: Endpoint, seconds: float) -> bool | None:
     A TLS server answers with a TLS record (type 22 or 21). Without certificates, etcd closes the
     connection, but answers HTTP/2. A tunnel to a closed port does neither.
     """
+    # A forward to a pod needs a second to pass on that a connection was closed.
+    is_slow = not endpoint.secure and dialing.opening_seconds() > 0
+    if is_slow and await answer_to(HTTP2_GREETING, endpoint, seconds) == b"\0":
+        return False
     greeted = await answer_to(client_hello(endpoint), endpoint, seconds)
     if greeted in (b"\x16", b"\x15"):
         return True
@@ -254,7 +260,7 @@ async def answer_to(request: bytes, endpoint: Endpoint, seconds: float) -> bytes
     """The first byte of the answer, or nothing if the connection was closed; None without a
     listener or an answer."""
     try:
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(seconds + dialing.opening_seconds()):
             reader, writer = await dialing.connect(endpoint.host, endpoint.port)
             try:
                 writer.write(request)

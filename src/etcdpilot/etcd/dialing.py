@@ -1,7 +1,8 @@
 """Opens every TCP connection to etcd.
 
 With --host, a command looks at a cluster as its hosts do. A `Detour` then leads all connections of
-the process through SSH, as a proxy would. URLs stay those of the members, in code and in messages.
+the process through SSH, as a proxy would. Another leads them to pods. URLs stay those of the
+members, in code and in messages.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 
 class Detour(Protocol):
     """It runs in a thread of its own."""
+
+    opening_seconds: float  # that a connection may take longer than a direct one
 
     def leads_to(self, host: str, port: int, *, for_http: bool = False) -> tuple[str, int]:
         """Where the member with this address listens. Its certificate has to name that host."""
@@ -58,6 +61,11 @@ async def connect(
     if opening is None:
         return await asyncio.open_connection(*there, **options)
     return await asyncio.open_connection(sock=await asyncio.wrap_future(opening), **options)
+
+
+def opening_seconds() -> float:
+    """To be added to the time limit of a connection."""
+    return max((each.opening_seconds for each in DETOURS), default=0.0)
 
 
 def certified_name(endpoint: Endpoint) -> str:

@@ -7,12 +7,15 @@ to be repaired after a pod has restarted.
 from __future__ import annotations
 
 import asyncio
+import errno
 import re
 import socket
 import threading
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.dialing import DETOURS, by_way_of
@@ -25,18 +28,23 @@ if TYPE_CHECKING:
 
 POD_NAME = re.compile(r"(?P<pod>[^.]+)\.[^.]+\.(?P<namespace>[^.]+)\.svc(\..*)?")
 PIECE = 1 << 17
+MOMENT, SHORT_MOMENT = 0.5, 0.2  # seconds
 
 
 @contextmanager
 def through_pods(
-    api: KubeApi, namespace: str, pods: Mapping[str, str] | None = None
+    api: KubeApi,
+    namespace: str,
+    pods: Mapping[str, str] | None = None,
+    certified: Mapping[str, str] | None = None,
 ) -> Iterator[None]:
     """Within the block, POD.SERVICE.NAMESPACE.svc leads to that pod. `pods`: the pods of further
-    hosts."""
+    hosts, and of the names that begin with these. `certified`: by pod, the name that its
+    certificate is checked for in place of the host."""
     if api.inside:
         yield
         return
-    routes = PodRoutes(api, namespace, pods or {})
+    routes = PodRoutes(api, namespace, pods or {}, {} if certified is None else certified)
     try:
         with by_way_of(routes):
             yield
@@ -48,14 +56,19 @@ def forward_into(api: KubeApi, namespace: str) -> None:
     """Like `through_pods`, for the rest of the process."""
     ours = (each for each in DETOURS if isinstance(each, PodRoutes))
     if not api.inside and not any((x.api, x.namespace) == (api, namespace) for x in ours):
-        DETOURS.append(PodRoutes(api, namespace, {}))
+        DETOURS.append(PodRoutes(api, namespace, {}, {}))
 
 
 class PodRoutes:
     """The `Detour` to the pods of a namespace. It leaves other hosts to the one before it."""
 
-    def __init__(self, api: KubeApi, namespace: str, pods: Mapping[str, str]) -> None:
-        self.api, self.namespace, self._pods = api, namespace, pods
+    opening_seconds = 3.0  # a TLS handshake with the API server, and another with the kubelet
+
+    def __init__(
+        self, api: KubeApi, namespace: str, pods: Mapping[str, str], certified: Mapping[str, str]
+    ) -> None:
+        self.api, self.namespace, self._pods, self._certified = api, namespace, pods, certified
+        self._listens: dict[tuple[str, int], bool] = {}  # as the last connection has shown
         self._listeners: dict[tuple[str, int], asyncio.Server] = {}
         self._relays: set[asyncio.Future[None]] = set()
         self._opening = threading.Lock()
@@ -66,14 +79,14 @@ class PodRoutes:
         return DETOURS[place - 1] if place else None
 
     def _pod(self, host: str) -> str:
-        named = POD_NAME.fullmatch(host)
-        is_ours = named is not None and named["namespace"] == self.namespace
-        return self._pods.get(host) or (named["pod"] if named and is_ours else "")
+        if host not in self._pods and (named := POD_NAME.fullmatch(host)):
+            return named["pod"] if named["namespace"] == self.namespace else ""
+        return self._pods.get(host) or self._pods.get(host.partition(".")[0], "")
 
     def leads_to(self, host: str, port: int, *, for_http: bool = False) -> tuple[str, int]:
         if not self._pod(host) and self._before:
             return self._before.leads_to(host, port, for_http=for_http)
-        return host, port
+        return self._certified.get(self._pod(host), host), port
 
     def socket_to(self, host: str, port: int, *, for_http: bool) -> Future[socket.socket] | None:
         if pod := self._pod(host):
@@ -88,14 +101,27 @@ class PodRoutes:
                 self._listeners[pod, port] = begin(self._listen(pod, port)).result()
             return int(self._listeners[pod, port].sockets[0].getsockname()[1])
 
-    async def _open(self, pod: str, port: int) -> PodStream:
+    async def _open(self, pod: str, port: int) -> NotingStream:
         try:
-            return await self.api.forward(self.namespace, pod, port)
+            stream = await self.api.forward(self.namespace, pod, port)
         except EtcdpilotError as error:
-            raise ConnectionAbortedError(f"{error.what} {error.why}") from None
+            # A refusal on the way must not be taken for one by the member.
+            why = re.sub("(?i)connection refused", "no connection", error.why).rstrip(".")
+            raise ConnectionAbortedError(f"the forward to its pod fails: {why}") from None
+        return NotingStream(stream, partial(self._listens.__setitem__, (pod, port)))
 
     async def _socket(self, pod: str, port: int) -> socket.socket:
+        """Kubernetes reports a closed port a moment after the forward is open, and an open port
+        never. That moment is waited for, unless the port has just answered."""
+        began = time.monotonic()
         stream = await self._open(pod, port)
+        if not (listened := self._listens.get((pod, port))):
+            moment = min(time.monotonic() - began, SHORT_MOMENT) if listened is None else MOMENT
+            try:
+                await stream.require_no_refusal(moment)
+            except BaseException:
+                await stream.close()
+                raise
         ours, theirs = socket.socketpair()
 
         async def serve() -> None:
@@ -129,6 +155,42 @@ class PodRoutes:
 
         if self._listeners or self._relays:
             background_loop().call_soon_threadsafe(close_all)
+
+
+class NotingStream:
+    """A `PodStream` that reports whether something listens at its port."""
+
+    def __init__(self, stream: PodStream, note: Callable[[bool], None]) -> None:
+        self._stream, self._note = stream, note
+        self._first: asyncio.Future[bytes] | None = None
+
+    async def require_no_refusal(self, seconds: float) -> None:
+        self._first = asyncio.ensure_future(self._read())
+        await asyncio.wait((self._first,), timeout=seconds)
+        if self._first.done():
+            self._first.result()
+
+    async def _read(self) -> bytes:
+        try:
+            data = await self._stream.read()
+        except ConnectionRefusedError:
+            self._note(False)
+            raise ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused") from None
+        if data:
+            self._note(True)
+        return data
+
+    async def read(self) -> bytes:
+        first, self._first = self._first, None
+        return await (first or self._read())
+
+    async def write(self, data: bytes) -> None:
+        await self._stream.write(data)
+
+    async def close(self) -> None:
+        if self._first is not None:
+            self._first.cancel()
+        await self._stream.close()
 
 
 async def relay(

@@ -42,6 +42,23 @@ class HostsAsked:
 
 
 @dataclass(frozen=True, slots=True)
+class PodsAsked:
+    """The values of --pods, --context and --kubeconfig."""
+
+    pods: str = ""  # NAMESPACE/NAME, or a name in the namespace of the context
+    context: str = ""
+    kubeconfig: str = ""
+
+    @property
+    def namespace(self) -> str:
+        return self.pods.rpartition("/")[0]
+
+    @property
+    def name(self) -> str:
+        return self.pods.rpartition("/")[2]
+
+
+@dataclass(frozen=True, slots=True)
 class Selection:
     """The values of the options that select the cluster again; empty where none is needed. It never
     has a password."""
@@ -61,6 +78,7 @@ class Selection:
     options: tuple[tuple[str, str | None, bool], ...] = ()
     hosts: str = ""  # with commas
     identity: str = ""
+    pods: PodsAsked = PodsAsked()
 
     def options_for(self, verb: str, own: tuple[object, ...]) -> list[tuple[str, str]]:
         """What a command with these options of its `own` needs besides them.
@@ -71,7 +89,7 @@ class Selection:
         names = {verb, verb.partition(" ")[0]}
         if verb == "adopt" and self.identity:
             return [("--identity", self.identity)]
-        if names & TAKE_NO_CLUSTER or {"-f", "--endpoints", "--help"}.intersection(own):
+        if names & TAKE_NO_CLUSTER or {"-f", "--endpoints", "--pods", "--help"}.intersection(own):
             return []
         options = {"-f": self.file, "--state": "" if verb == "dashboard" else self.state}
         if names & TAKE_ENDPOINTS:
@@ -80,8 +98,9 @@ class Selection:
             if self.hosts and names & TAKE_NO_HOST:
                 return [("--endpoints", self.endpoints)]
             options |= {"--via" if verb in TAKE_VIA else "--host": self.hosts}
-            options |= {"--identity": self.identity}
-        elif (self.endpoints or self.hosts) and not self.file:
+            options |= {"--identity": self.identity, "--pods": self.pods.pods}
+            options |= {"--context": self.pods.context, "--kubeconfig": self.pods.kubeconfig}
+        elif (self.endpoints or self.hosts or self.pods.pods) and not self.file:
             return [("-f", "")]
         return [(name, value) for name, value in options.items() if value and name not in own]
 

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from etcdpilot.etcd.dialing import certified_name
+from etcdpilot.etcd.dialing import certified_name, opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import readable
 from etcdpilot.etcd.tls_files import read_client_files
@@ -78,7 +78,7 @@ async def shake_hands(
     """Try once, for at most `within` seconds. SpecError if our own certificates cannot be used."""
     context = verifying_context(target) if target.encrypted else None
     try:
-        async with asyncio.timeout(within):
+        async with asyncio.timeout(within + opening_seconds()):
             if context is None:
                 return await _speak_http(target)
             return await _speak_tls(target, context, now or datetime.now(UTC))

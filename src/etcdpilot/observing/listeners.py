@@ -32,7 +32,7 @@ async def certificate_end(
                 ssl=context,
                 server_hostname=endpoint.name or endpoint.host,
             ),
-            HANDSHAKE_SECONDS,
+            HANDSHAKE_SECONDS + dialing.opening_seconds(),
         )
     except (ssl.SSLError, ConnectionResetError) as error:
         if make_context is quick_context:  # a proxy may want another curve

@@ -64,6 +64,8 @@ def address_of(url: str) -> Address:
 class DirectRoutes:
     """The `Detour` for members on this machine."""
 
+    opening_seconds = 0.0
+
     def __init__(self, installed: Sequence[InstalledMember]) -> None:
         self.routes = routes_to(installed)
 

@@ -53,7 +53,7 @@ async def trusting_its_leaf(
     unchecked.check_hostname, unchecked.verify_mode = False, ssl.CERT_NONE
     name = endpoint.name or endpoint.host
     try:
-        async with asyncio.timeout(SECONDS):
+        async with asyncio.timeout(SECONDS + dialing.opening_seconds()):
             _, writer = await dialing.connect(
                 endpoint.host, endpoint.port, ssl=unchecked, server_hostname=name
             )

@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
-from etcdpilot.etcd.dialing import certified_name
+from etcdpilot.etcd.dialing import certified_name, opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.libs.values import dataclass
@@ -96,7 +96,7 @@ async def chains_at(
 async def chain_at(endpoint: Endpoint, context: ssl.SSLContext | None, within: float) -> Chain:
     target = HandshakeTarget(f"https://{endpoint.address}", b"", server_name=endpoint.name)
     try:
-        async with asyncio.timeout(within):
+        async with asyncio.timeout(within + opening_seconds()):
             chain = await served_chain(target, context)
     except TimeoutError:
         return SILENT

@@ -72,6 +72,7 @@ async def diagnose_external_cluster(
     """Of a cluster that is known by its endpoints."""
     known = with_recent_certificates(earlier)
     room = asyncio.ensure_future(room_on_hosts(config.installed))
+    pods = asyncio.ensure_future(config.pods()) if config.pods else None
     async with open_endpoints(config) as connection:
         effort = effort or effort_after(earlier)
         evidence = await ask_members(connection, effort=effort)
@@ -102,6 +103,7 @@ async def diagnose_external_cluster(
         certificates_at=known.certificates_at,
         admission=admission,
         installed=config.installed,
+        pods=await pods if pods else None,
         shown_manager=manager_shown_by_members(evidence.members),
         room=await room if hosts else tuple(room_of(here)),
         consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),

@@ -36,6 +36,18 @@ def config_of(access: ClientAccess, password: str = "") -> ClientConfig:
     return replace(config, installed=members_at(endpoints, find_own_etcds() if endpoints else ()))
 
 
+def with_given(found: ClientConfig, given: ClientConfig) -> ClientConfig:
+    """Files and a user from the command line take the place of what was found."""
+    own, theirs = given.credentials, found.credentials
+    if own is not None and theirs is not None:
+        if not own.ca:
+            own = replace(own, ca=theirs.ca)
+        if not own.certificate:
+            own = replace(own, certificate=theirs.certificate, key=theirs.key)
+    login = given if given.user else found
+    return replace(found, credentials=own or theirs, user=login.user, password=login.password)
+
+
 @asynccontextmanager
 async def open_endpoints(config: ClientConfig) -> AsyncIterator[ClusterConnection]:
     """A connection to the endpoints as they were given."""

@@ -26,6 +26,8 @@ async def with_installed_starts(
     evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> ClusterEvidence:
     """Of the members that something else has installed on the machines that were read."""
+    if evidence.pods is not None:  # no script runs there, and Kubernetes has the logs
+        return evidence
     looks = []
     for etcd in (each for each in evidence.installed if not each.is_hidden):
         asked = question_about(etcd)

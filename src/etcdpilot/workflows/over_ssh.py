@@ -9,7 +9,6 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
 from importlib import import_module
 
 from etcdpilot.clusterfile.write import read_hosts
@@ -243,20 +242,11 @@ def best_credentials(
     return best or next(iter(found), None)
 
 
-def with_given(found: ClientConfig, given: ClientConfig) -> ClientConfig:
-    """Files and a user from the command line take the place of what the hosts have."""
-    own, theirs = given.credentials, found.credentials
-    if own is not None and theirs is not None:
-        if not own.ca:
-            own = replace(own, ca=theirs.ca)
-        if not own.certificate:
-            own = replace(own, certificate=theirs.certificate, key=theirs.key)
-    return replace(found, credentials=own or theirs, user=given.user, password=given.password)
-
-
 class SshRoutes:
     """The `Detour` through hosts. Addresses of no known member are reached from the first host.
     If its sshd does not forward connections, they are reached from this machine."""
+
+    opening_seconds = 0.0
 
     def __init__(
         self, members: Sequence[InstalledMember], seen: Sequence[HostFindings], thread: SshThread

@@ -51,6 +51,12 @@ async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
         )
     if evidence.auth_enabled is False:
         return SpecError("Authentication is not enabled, so root needs no password.")
+    if evidence.pods is not None:
+        return Refused(
+            "etcdpilot cannot set the password of root in pods that it does not manage.",
+            why="A chart may have put a new random password into the Secret, while etcd has kept the first one.",
+            remedy="Look for the first one in earlier revisions of the release, and in the settings of the clients.",
+        )
     member = max(running, key=lambda each: bool(OneStart.of(each, evidence).directory))
     return Refused(
         "The password of root can only be set on the host of a member, and etcdpilot does not manage the hosts.",

@@ -135,10 +135,11 @@ def watched(
 
     slugs: set[str] = set()
     sources: list[str | None] = [*files]
-    if external.endpoints or not files:
+    is_named = bool(external.endpoints or external.pods.pods)
+    if is_named or not files:
         sources.append(None)
     for file in sources:
-        options = external if file is None or not external.endpoints else ExternalCluster()
+        options = external if file is None or not is_named else ExternalCluster()
         chosen = choose_cluster(file, state, options)
         name = chosen.wanted.name if isinstance(chosen, SelectedCluster) else chosen.name
         slug = free_slug(name or "cluster", slugs)
@@ -149,7 +150,7 @@ def watched(
             options.selection(Selection(os.path.relpath(file) if file else "", state or "")),
             news,
             file,
-            name=name or ", ".join(options.endpoints) or "cluster",
+            name=name or ", ".join(options.endpoints) or options.pods.pods or "cluster",
         )
 
 

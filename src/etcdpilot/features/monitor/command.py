@@ -197,5 +197,10 @@ def files_for(
         from etcdpilot.features.monitor.client_certificate import client_files
 
         return client_files(chosen, certificates, owner)
+    if chosen.in_pods and not chosen.cacert:
+        click.echo(
+            "! Prometheus needs these certificates as files. Name them with --cacert, --cert and --key.",
+            err=True,
+        )
     given = (chosen.cacert, chosen.cert, chosen.key)
     return ClientFiles(*(str(Path(path).absolute()) if path else "" for path in given))

@@ -9,6 +9,7 @@ from __future__ import annotations
 from etcdpilot.model.advice import Command, mention
 from etcdpilot.model.codes.consumer_codes import CONSUMER_CODES
 from etcdpilot.model.codes.explanation import Explanation
+from etcdpilot.model.codes.pod_codes import POD_CODES
 from etcdpilot.model.codes.start_codes import START_CODES
 from etcdpilot.model.etcd.releases import FLAWS, KNOWN_BAD
 
@@ -474,6 +475,7 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     **CONSUMER_CODES,
     **START_CODES,
+    **POD_CODES,
     "VER-001": Explanation(
         "The release has known bugs",
         "etcd's changelogs and security advisories name bugs in this release.",

@@ -30,6 +30,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
+    from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.reports.starts import StartEvidence
     from etcdpilot.model.reports.status import Backups
     from etcdpilot.model.spec.managers import Manager
@@ -274,6 +275,7 @@ class ClusterEvidence:
     ] = ()  # members on machines that were read, without a file
     starts: tuple[StartEvidence, ...] = ()  # of members that do not work, or have just started
     shown_manager: Manager | None = None  # what the command lines of members point to
+    pods: PodsEvidence | None = None  # if the members run in pods
 
     @property
     def manager(self) -> Manager:

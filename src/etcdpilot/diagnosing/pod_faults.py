@@ -1,0 +1,249 @@
+"""Why the pod of a member does not run, from its status, its events and etcd's last words."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import timedelta
+
+from etcdpilot.diagnosing.cluster_state import quorum_of, standing
+from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
+from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
+from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.pods import PodCondition, PodReport, PodsEvidence
+from etcdpilot.model.reports.starts import Crash
+from etcdpilot.model.units import size
+
+RECENTLY = timedelta(days=1)
+MIB = 2**20
+IN_CHART = "If a chart has made it, change its values too."
+FROM_HERE, NOT_A_MEMBER = "CLU-018", "CLU-023"
+
+
+def with_pod_faults(
+    found: list[Finding], evidence: ClusterEvidence, pods: PodsEvidence
+) -> list[Finding]:
+    """The causes come first. Their consequences follow, and point to them."""
+    desired = evidence.desired
+    explained = {each.asked.name for each in evidence.starts if isinstance(each.log, Known)}
+    explained |= {name for name, _ in desired.lost} if desired else set()
+    is_expected = desired is not None and (desired.is_changing or bool(desired.restoring))
+    advisers = [PodAdviser(x, pods, evidence) for x in pods.pods if x.member not in explained]
+    faults = [(x, fault) for x in advisers if not is_expected and (fault := x.fault())]
+    causes = {fault.where: fault for x, fault in faults if not x.works}
+    rest = (
+        following(each, causes, has_fault=False) if causes and each.rule not in OF_CLUSTER else each
+        for each in found
+        if not (each.rule == NOT_A_MEMBER and causes)  # such as a pod that has never started
+    )
+    kept = [with_kubectl(each, pods, causes) for each in rest if each is not None]
+    return [*(fault for _, fault in faults), *kept]
+
+
+def with_kubectl(found: Finding, pods: PodsEvidence, causes: dict[str, Finding]) -> Finding:
+    """Rules for hosts say "look at its log"."""
+    pod, kubectl = pods.of(found.where), pods.kubectl.command
+    if found.rule in OF_CLUSTER and causes:
+        first = f"First follow the findings of {', '.join(causes)}."
+        return replace(found, remedy=Remedy(first, found.remedy if found.rule == "CLU-003" else ""))
+    if pod is None or found.where in causes:
+        return found
+    if found.rule == FROM_HERE and "--c" not in found.remedy:
+        forward = kubectl.plus("port-forward pod/{} :2379", pod.name)
+        way = "The API server must reach the kubelet of its node. To see why it does not:"
+        return replace(found, remedy=Remedy(way, forward))
+    if found.rule in OF_MEMBER:
+        log = kubectl.plus("logs {} -c {} --tail 50", pod.name, pod.container)
+        return replace(found, remedy=Remedy(found.remedy, "Its log:", log))
+    return found
+
+
+def pod_gaps(pods: PodsEvidence) -> Iterator[str]:
+    yield from pods.unread
+    for pod in pods.pods:
+        if isinstance(pod.log, Unknown) and pod.condition is PodCondition.ENDED:
+            yield f"the log of {pod.name}: {pod.log.why}"
+
+
+class PodAdviser:
+    """With a cluster file, the advice changes the file. Otherwise it changes the workload."""
+
+    def __init__(self, pod: PodReport, pods: PodsEvidence, evidence: ClusterEvidence) -> None:
+        self.pod, self.pods, self.evidence = pod, pods, evidence
+        self.kubectl = pods.kubectl.command
+        self.member = next((x for x in evidence.members if pods.of(x.name) is pod), None)
+        self.name = self.member.name if self.member else pod.member
+        self.works = self.member is not None and bool(standing(self.member, evidence).works)
+
+    def fault(self) -> Finding | None:
+        pod = self.pod
+        match pod.condition:
+            case PodCondition.MISSING if pod.message:
+                what = f"The pod {pod.name} cannot be created."
+                return self.finding("POD-003", what, self.unblocking)
+            case PodCondition.UNSCHEDULED:
+                what = f"The pod {pod.name} is Pending: no node can take it."
+                return self.finding("POD-001", what, self.scheduling)
+            case PodCondition.NO_IMAGE:
+                what = f"The pod {pod.name} does not start: an image cannot be pulled."
+                return self.finding("POD-002", what, self.another_image)
+            case PodCondition.BLOCKED:
+                return self.finding(
+                    "POD-003", f"The pod {pod.name} does not start.", self.unblocking
+                )
+            case PodCondition.NODE_SILENT if not self.works:
+                what = f"The node {pod.node} of the pod {pod.name} does not report to Kubernetes."
+                why = "etcd may still run there. Kubernetes starts no second pod until the node is back or deleted."
+                return self.finding("POD-006", what, self.for_silent_node, why)
+            case PodCondition.ENDED | PodCondition.RUNNING:
+                return self.after_an_end()
+            case _:
+                return None
+
+    def finding(self, code: str, what: str, remedy: Advice, why: str = "") -> Finding:
+        has_margin = quorum_of(self.evidence).tolerance > 0
+        severity = Severity.ERROR if has_margin else Severity.CRITICAL
+        why = why or f"Kubernetes says: {self.pod.message}."
+        return Finding(
+            code, Severity.WARNING if self.works else severity, self.name, what, why, remedy
+        )
+
+    def after_an_end(self) -> Finding | None:
+        pod, end = self.pod, self.pod.last_end
+        is_down = pod.condition is PodCondition.ENDED
+        if end is None or not (is_down or (end.at and self.evidence.now - end.at < RECENTLY)):
+            return None
+        restarts = f"Restarts of its container: {pod.restarts}."
+        if end.is_out_of_memory:
+            limit = (
+                f"its limit is {size(pod.memory_limit)}" if pod.memory_limit else "it has no limit"
+            )
+            what = f"etcd in the pod {pod.name} was killed for lack of memory (OOMKilled): {limit}."
+            return self.finding("POD-005", what, self.more_memory, restarts)
+        if not is_down and (pod.restarts < MANY_RESTARTS or (self.works and not self.crash)):
+            return None
+        how = f"it ends with code {end.code}"
+        if pod.liveness and pod.liveness.has_killed and not self.crash:
+            how = "the kubelet ends it, because its liveness probe fails"
+        sentence = (self.crash and self.crash.sentence) or how
+        state = "has ended again and again" if self.works else "is in a crash loop"
+        line = self.crash.line if self.crash else pod.last_line
+        why = f"{restarts} Its log says: {line}" if line else restarts
+        return self.finding("POD-004", f"The pod {pod.name} {state}: {sentence}.", self.repair, why)
+
+    @property
+    def crash(self) -> Crash | None:
+        return self.pod.log.value.crash if isinstance(self.pod.log, Known) else None
+
+    @property
+    def repair(self) -> Advice:
+        pod, crash = self.pod, self.crash
+        log = self.kubectl.plus("logs {} -c {} --tail 50", pod.name, pod.container)
+        log = log.plus("--previous") if pod.condition is PodCondition.RUNNING else log
+        if crash and crash.fault.spoils_data and not self.works:
+            if quorum_of(self.evidence).holds:
+                return self.replacement("The other members have every write. Replace this one:")
+            return (
+                "Keep its volume: it may have the newest data. First bring the other members back."
+            )
+        if crash and crash.todo and self.evidence.managed:
+            return crash.todo
+        place = "" if self.evidence.managed else self.evidence.manager.options_place
+        return Remedy("Keep its volume, and correct what its log names:", log, place)
+
+    def replacement(self, introduction: str) -> Remedy:
+        command = Command("member replace {}", self.name)
+        if self.evidence.managed or self.evidence.manager.steps_for(command):
+            return Remedy(introduction, command)
+        is_listed = self.member is not None and self.member.entry is not None
+        return Remedy(
+            introduction,
+            command if is_listed else Command("member add {} HOST", self.name),
+            "Then let its pod start with an empty volume, and with the options that this prints.",
+        )
+
+    @property
+    def scheduling(self) -> Remedy:
+        return Remedy(
+            "Give it what this names: a node with room, or its volume. For the details:",
+            self.kubectl.plus("describe pod {}", self.pod.name),
+            self.kubectl.plus("get pvc"),
+            self.replacement("If its volume is gone with its node, replace the member:")
+            if self.has_run and quorum_of(self.evidence).holds
+            else None,
+        )
+
+    @property
+    def has_run(self) -> bool:
+        return bool(self.member and self.member.entry and self.member.entry.client_urls)
+
+    @property
+    def unblocking(self) -> Remedy:
+        pod = self.pod
+        subject = pod.workload if pod.condition is PodCondition.MISSING else f"pod/{pod.name}"
+        return Remedy(
+            "Correct what this names. Kubernetes tries again by itself. For the details:",
+            self.kubectl.plus("describe {}", subject),
+            "To write its objects again: " + Command("apply") if self.evidence.managed else None,
+        )
+
+    @property
+    def for_silent_node(self) -> Remedy:
+        return Remedy(
+            "Bring the node back. Do not delete the pod with --force. To see the state of the node:",
+            self.kubectl.plus("describe node {}", self.pod.node),
+            self.replacement("If the node is gone for good, replace the member:")
+            if quorum_of(self.evidence).holds
+            else None,
+        )
+
+    @property
+    def another_image(self) -> Remedy:
+        if self.evidence.managed:
+            keys = "Correct `image` or `pull-secrets` below `hosts.kubernetes` in the cluster file. Then:"
+            return Remedy(keys, Command("apply"))
+        pod = self.pod
+        running = {x.image for x in self.pods.pods if x.condition is PodCondition.RUNNING}
+        moved = pod.image.replace("bitnami/etcd", "bitnamilegacy/etcd")
+        image = min(running - {pod.image}, default=moved)
+        why = "Bitnami has moved its images. " if image == moved != pod.image else ""
+        change = self.kubectl.plus("set image {}", pod.workload or f"pod/{pod.name}")
+        change = change.plus(
+            "{}",
+            Placeholder(f"{pod.container}=IMAGE")
+            if image == pod.image
+            else f"{pod.container}={image}",
+        )
+        return self.changing(
+            f"{why}Use an image that can be pulled, or add its pull secret:", change
+        )
+
+    @property
+    def more_memory(self) -> Remedy:
+        if not self.pod.memory_limit:
+            return Remedy(
+                "Its node has too little memory. Give etcd a request, so that it keeps its share."
+            )
+        twice = f"{math.ceil(max(2 * self.pod.memory_limit / MIB, 256))}Mi"
+        if self.evidence.managed:
+            key = f"Set `hosts.kubernetes.resources.limits.memory` to {twice} in the cluster file. Then:"
+            return Remedy(key, Command("apply"))
+        workload = self.pod.workload or Placeholder("KIND/NAME")
+        change = self.kubectl.plus("set resources {} -c {}", workload, self.pod.container)
+        return self.changing("Raise the limit:", change.plus("--limits memory={}", twice))
+
+    def changing(self, introduction: str, change: Command) -> Remedy:
+        """A StatefulSet does not replace a pod that is not ready."""
+        if any(each.data_volume for each in self.pods.pods):
+            return Remedy(
+                "A change of the template replaces all pods, and their data with them. First follow POD-009.",
+                introduction,
+                change,
+            )
+        is_stuck = not self.works and self.pod.workload.startswith("statefulset/")
+        again = self.kubectl.plus("delete pod {}", self.pod.name) if is_stuck else None
+        return Remedy(introduction, change, again, f"The other pods then restart. {IN_CHART}")

@@ -1,0 +1,158 @@
+"""How pods are set up, if that can cost the quorum or the data at the next drain or restart."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.pods import PodReport, PodsEvidence
+from etcdpilot.model.sentences import listed, quoted
+
+# Without a readiness probe, a rollout does not wait until a member has joined the others again.
+SETTLING_SECONDS = 30
+
+
+def pod_risks(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
+    if pods.pods:
+        for rule in (short_lived_data, leaving_hook, liveness_probe, one_node, no_budget):
+            yield from rule(evidence, pods)
+
+
+def names(pods: Sequence[PodReport]) -> str:
+    return listed(tuple(each.name for each in pods))
+
+
+def tolerated(pods: PodsEvidence) -> int:
+    return (len(pods.pods) - 1) // 2
+
+
+def patching(pods: PodsEvidence, introduction: str, **container: object) -> Remedy:
+    pod = pods.pods[0]
+    if not pod.workload or len({each.workload for each in pods.pods}) > 1:
+        return Remedy(f"{introduction} Change the manifest of each pod.")
+    if pod.data_volume:
+        return Remedy(
+            f"{introduction} First follow POD-009: a change of the template replaces all pods."
+        )
+    spec: dict[str, object] = {} if pod.has_readiness else {"minReadySeconds": SETTLING_SECONDS}
+    spec["template"] = {"spec": {"containers": [{"name": pod.container, **container}]}}
+    change = json.dumps({"spec": spec}, separators=(",", ":"))
+    return Remedy(
+        f"{introduction} While all members work, let the pods restart one after the other:",
+        pods.kubectl.command.plus("patch {} -p {}", pod.workload, change),
+        "If a chart has made it, change its values too.",
+    )
+
+
+def short_lived_data(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
+    if affected := [each for each in pods.pods if each.data_volume]:
+        in_container = affected[0].data_volume == "container"
+        yield Finding(
+            "POD-009",
+            Severity.ERROR,
+            CLUSTER,
+            f"The data of {names(affected)} is {'on no volume' if in_container else 'in an emptyDir'}.",
+            f"A member loses it with its {'container' if in_container else 'pod'}, and cannot join again by itself. "
+            "If that happens to most of them at once, the data is gone.",
+            Remedy(
+                "Do not restart the pods. Save a backup:",
+                Command("backup save etcd.db"),
+                evidence.manager.restoring,
+            ),
+        )
+
+
+def leaving_hook(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
+    if len(pods.pods) > 1 and any(each.leaves_on_stop for each in pods.pods):
+        yield Finding(
+            "POD-010",
+            Severity.WARNING,
+            CLUSTER,
+            "A preStop hook removes the member whenever its pod stops.",
+            "Each restart changes the member list. If the pod then fails to add its member again, it stays in a crash loop.",
+            "Switch the hook off in the values of the chart: `removeMemberOnContainerTermination: false` in Bitnami's "
+            "before release 11. Save a backup first, because each pod runs the hook once more: "
+            + Command("backup save etcd.db"),
+        )
+
+
+def liveness_probe(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
+    probes = [each.liveness for each in pods.pods if each.liveness]
+    if not probes:
+        return
+    killed = [
+        each for each in pods.pods if each.liveness and each.liveness.has_killed and each.restarts
+    ]
+    why = "A restart repairs nothing, and a member that needs long to start never gets ready."
+    if probes[0].needs_quorum:
+        why = "It fails without a quorum, so the kubelet then also restarts the members that still run."
+    severity = Severity.INFO if probes[0].needs_quorum is False else Severity.WARNING
+    yield Finding(
+        "POD-007",
+        Severity.ERROR if killed else severity,
+        CLUSTER,
+        f"etcd has a liveness probe ({quoted(probes[0].asks)})."
+        + (f" It has failed for {names(killed)}, which restarted." if killed else ""),
+        why,
+        Command("apply") + " removes it."
+        if evidence.managed
+        else patching(pods, "Remove it.", livenessProbe=None),
+    )
+
+
+def one_node(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
+    by_node: dict[str, list[PodReport]] = defaultdict(list)
+    for pod in pods.pods:
+        by_node[pod.node].append(pod)
+    for node, together in by_node.items():
+        if node and len(together) > max(1, tolerated(pods)):
+            yield Finding(
+                "CLU-010",
+                Severity.WARNING,
+                CLUSTER,
+                f"{names(together)} run on one node ({node}).",
+                "If it fails or is drained, the cluster loses its quorum.",
+                Remedy(
+                    "With enough nodes, set `hosts.kubernetes.one-per-node: true` in the cluster file. Then move "
+                    "each member that shares a node:",
+                    Command("member replace {}", together[-1].member),
+                )
+                if evidence.managed
+                else "Give the pods a required podAntiAffinity with the topologyKey kubernetes.io/hostname "
+                "(`podAntiAffinityPreset: hard` in Bitnami's chart). It needs a node for each. A member with a "
+                "local volume moves only if it is replaced.",
+            )
+
+
+def no_budget(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
+    """With one or two members, a budget that keeps the quorum would block every drain."""
+    may_stop, kubectl = tolerated(pods), pods.kubectl.command
+    if not isinstance(pods.budgets, Known) or not may_stop:
+        return
+    strictest = min(pods.budgets.value, key=lambda each: each.may_stop, default=None)
+    if strictest is None:
+        what = "The pods have no PodDisruptionBudget."
+        name = pods.pods[0].workload.partition("/")[2] or "etcd"
+        remedy = kubectl.plus("create poddisruptionbudget {} --selector {}", name, pods.selector)
+        remedy = remedy.plus("--min-available {}", len(pods.pods) - may_stop)
+    elif strictest.may_stop > may_stop:
+        what = f"The PodDisruptionBudget {strictest.name} lets {strictest.may_stop} of {len(pods.pods)} pods stop at once."
+        change = {"spec": {"maxUnavailable": None, "minAvailable": len(pods.pods) - may_stop}}
+        remedy = kubectl.plus("patch poddisruptionbudget {} --type merge", strictest.name)
+        remedy = remedy.plus("-p {}", json.dumps(change, separators=(",", ":")))
+    else:
+        return
+    yield Finding(
+        "POD-008",
+        Severity.WARNING,
+        CLUSTER,
+        what,
+        "Drains of nodes, as in an upgrade of Kubernetes, can stop so many members that the quorum is lost.",
+        Remedy("Let it keep the quorum:", Command("apply") if evidence.managed else remedy),
+    )

@@ -1,0 +1,67 @@
+"""Reads parts of Kubernetes' objects that have rules of their own."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+
+from etcdpilot.kube.interface import KubeObject
+
+QUANTITY = re.compile(r"(\d+(?:\.\d+)?)(?:([KMGT])i|([kMGT]))?")
+
+
+def part(document: Any, *path: str) -> KubeObject:
+    """Empty if a step is missing or null."""
+    for step in path:
+        document = (document or {}).get(step)
+    return document or {}
+
+
+def items(document: Any, *path: str) -> list[KubeObject]:
+    return list(part(document, *path[:-1]).get(path[-1]) or ())
+
+
+def name_of(document: KubeObject) -> str:
+    return str(document["metadata"]["name"])
+
+
+def owner_of(document: KubeObject) -> KubeObject:
+    return next(
+        (x for x in items(document, "metadata", "ownerReferences") if x.get("controller")), {}
+    )
+
+
+def selector_text(selector: KubeObject) -> str:
+    """A label selector as kubectl takes it."""
+    words = [f"{key}={value}" for key, value in part(selector, "matchLabels").items()]
+    for each in items(selector, "matchExpressions"):
+        key, values = each["key"], ",".join(each.get("values") or ())
+        forms = {"In": f"{key} in ({values})", "NotIn": f"{key} notin ({values})", "Exists": key}
+        words.append(forms.get(each["operator"], f"!{key}"))
+    return ",".join(words)
+
+
+def selects(selector: KubeObject, labels: Mapping[str, str]) -> bool:
+    def holds(expression: KubeObject) -> bool:
+        value, operator = labels.get(expression["key"]), str(expression["operator"])
+        if operator in ("In", "NotIn"):
+            return (value in expression["values"]) == (operator == "In")
+        return (value is not None) == (operator == "Exists")
+
+    has_labels = part(selector, "matchLabels").items() <= labels.items()
+    return has_labels and all(map(holds, items(selector, "matchExpressions")))
+
+
+def bytes_in(quantity: object) -> int:
+    """0 for anything but a usual amount of memory or storage."""
+    found = QUANTITY.fullmatch(str(quantity))
+    if found is None:
+        return 0
+    power = " KMGT".index((found[2] or found[3] or " ").upper())
+    return int(float(found[1]) * (1024 if found[2] else 1000) ** power)
+
+
+def time_in(text: str | None) -> datetime | None:
+    return datetime.fromisoformat(text) if text else None

@@ -1,0 +1,70 @@
+"""The codes of `doctor` for etcd in pods."""
+
+from __future__ import annotations
+
+from etcdpilot.model.advice import Command
+from etcdpilot.model.codes.explanation import Explanation
+from etcdpilot.model.codes.start_codes import IS_DOWN
+
+POD_CODES: dict[str, Explanation] = {
+    "POD-001": Explanation(
+        "No node can take the pod of a member",
+        "The pod is Pending. No node has room for it, its volume is missing or on another node, or a rule keeps it away.",
+        IS_DOWN,
+        "Give it what the scheduler names. If its volume is gone for good, replace the member.",
+    ),
+    "POD-002": Explanation(
+        "An image cannot be pulled",
+        "The tag does not exist, the registry cannot be reached, or it wants a login.",
+        "Every pod that moves to a node without the image stays down.",
+        "Name an image that can be pulled, or add a pull secret. Then delete the pod that waits.",
+    ),
+    "POD-003": Explanation(
+        "A pod cannot be created or started",
+        "A quota or Pod Security refuses it, a volume or a Secret is missing, or an init container fails.",
+        IS_DOWN,
+        "Correct what the finding names. Kubernetes tries again by itself.",
+    ),
+    "POD-004": Explanation(
+        "A pod is in a crash loop",
+        "etcd ends, and the kubelet starts it again after longer and longer pauses. The finding has its last words.",
+        IS_DOWN,
+        "Keep its volume. If its data is damaged and the others have a quorum, replace the member.",
+    ),
+    "POD-005": Explanation(
+        "etcd was killed for lack of memory",
+        "Its container was ended as OOMKilled, within the last day.",
+        "All members hold the same data, so the others are close to their limit too.",
+        "Raise the memory limit. Look for clients that read large ranges.",
+    ),
+    "POD-006": Explanation(
+        "The node of a pod does not report",
+        "The kubelet is silent, so the status of the pod is old. The member does not work either.",
+        "A pod that is deleted with `--force` may still run, and a second one would use the same identity.",
+        "Bring the node back. If it is gone for good, replace the member.",
+    ),
+    "POD-007": Explanation(
+        "etcd has a liveness probe",
+        "The kubelet restarts etcd when the probe fails. `/health` and `etcdctl endpoint health` fail without a quorum.",
+        "A restart repairs nothing. It can turn one slow member into a lost quorum.",
+        "Remove the liveness probe, and keep the readiness probe.",
+    ),
+    "POD-008": Explanation(
+        "No disruption budget protects the quorum",
+        "No PodDisruptionBudget selects the pods, or it lets too many of them stop.",
+        "Drains of several nodes evict the members at the same time.",
+        "Create a budget whose `minAvailable` is the quorum.",
+    ),
+    "POD-009": Explanation(
+        "The data ends with the pod",
+        "The data directory is in an `emptyDir`, or on no volume at all.",
+        "A drain or a change of the template takes a member's data. If most pods are replaced at once, all data is gone.",
+        "Run " + Command("backup save FILE") + ", and move to a cluster with persistent volumes.",
+    ),
+    "POD-010": Explanation(
+        "A stopping pod removes its member",
+        "A preStop hook runs `member remove`, as in Bitnami's chart before release 11.",
+        "Every restart changes the member list, and a pod that cannot add its member again stays down.",
+        "Switch the hook off.",
+    ),
+}

@@ -1,0 +1,94 @@
+"""What Kubernetes says about the pods of members."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from enum import Enum, auto
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.starts import LogReport
+from etcdpilot.model.spec.pod_manager import Kubectl
+
+
+class PodCondition(Enum):
+    RUNNING = auto()
+    STARTING = auto()  # and nothing is known to be in its way
+    MISSING = auto()
+    UNSCHEDULED = auto()
+    NO_IMAGE = auto()
+    BLOCKED = auto()  # by a volume, a Secret or an init container
+    ENDED = auto()  # etcd has run, and the kubelet waits before it starts it again
+    STOPPING = auto()
+    NODE_SILENT = auto()  # so its status is old
+
+    @property
+    def has_process(self) -> bool | None:
+        if self in (PodCondition.STOPPING, PodCondition.NODE_SILENT, PodCondition.STARTING):
+            return None
+        return self is PodCondition.RUNNING
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerEnd:
+    code: int
+    reason: str  # Kubernetes' word, such as OOMKilled
+    at: datetime | None
+
+    @property
+    def is_out_of_memory(self) -> bool:
+        return self.reason == "OOMKilled"
+
+
+@dataclass(frozen=True, slots=True)
+class PodLiveness:
+    asks: str  # a path, a command or a port
+    needs_quorum: bool | None  # None: it runs a script
+    has_killed: bool  # as an event says
+
+
+@dataclass(frozen=True, slots=True)
+class PodReport:
+    """`message`: Kubernetes' words for its condition. `log` is read only if etcd has ended.
+    `data_volume`: `emptyDir` or `container` if its data ends with the pod, else empty."""
+
+    name: str
+    member: str
+    condition: PodCondition
+    message: str = ""
+    workload: str = ""  # such as statefulset/etcd
+    container: str = "etcd"
+    image: str = ""
+    node: str = ""
+    restarts: int = 0
+    last_end: ContainerEnd | None = None
+    memory_limit: int = 0  # bytes
+    log: Known[LogReport] | Unknown | None = None
+    last_line: str = ""
+    liveness: PodLiveness | None = None
+    has_readiness: bool = False
+    leaves_on_stop: bool = False  # a preStop hook removes its member
+    data_volume: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class PodBudget:
+    name: str
+    may_stop: int  # of these pods, while all run
+
+
+@dataclass(frozen=True, slots=True)
+class PodsEvidence:
+    """`selector`: of the pods, as kubectl takes it. `budgets`: those that cover them. `unread`:
+    what could not be read, each with the reason."""
+
+    kubectl: Kubectl
+    selector: str
+    pods: tuple[PodReport, ...] = ()
+    budgets: Known[tuple[PodBudget, ...]] | Unknown = Unknown("they were not read")
+    unread: tuple[str, ...] = ()
+
+    def of(self, member: str) -> PodReport | None:
+        """The newest pod, if an old one is still stopping."""
+        own = [each for each in self.pods if member in (each.member, each.name)]
+        return min(own, key=lambda each: each.condition is PodCondition.STOPPING, default=None)
