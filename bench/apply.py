@@ -103,7 +103,7 @@ def ready_payloads(lab: Lab, folder: Path) -> list[Path]:
     found = []
     for host in lab.hosts:
         root = folder / host.name
-        for path in ("etc/etcd", "usr/local/lib/etcdpilot", "etc/systemd/system/etcd.service"):
+        for path in ("etc/etcd", "usr/local/libexec/etcdpilot", "etc/systemd/system/etcd.service"):
             source, target = host.root / path, root / path
             target.parent.mkdir(parents=True, exist_ok=True)
             (shutil.copytree if source.is_dir() else shutil.copy2)(source, target)
@@ -120,7 +120,7 @@ set -e
 systemd-sysusers --inline 'u etcd - "etcd" /' 2>/dev/null
 tar -x -C /
 chown -R etcd: /etc/etcd/tls
-for name in etcd etcdctl etcdutl; do ln -s /usr/local/lib/etcdpilot/etcd-{ETCD}/$name /usr/local/bin/$name; done
+for name in etcd etcdctl etcdutl; do ln -s /usr/local/libexec/etcdpilot/etcd-{ETCD}/$name /usr/local/bin/$name; done
 install -d -m 0700 -o etcd /var/lib/etcd
 systemctl daemon-reload
 systemctl enable --quiet etcd

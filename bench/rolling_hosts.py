@@ -63,7 +63,7 @@ OPTION = (
     "sed -i '/MAX_TXN_OPS/d' /etc/etcd/etcd.env; echo ETCD_MAX_TXN_OPS=384 >>/etc/etcd/etcd.env; "
 )
 RESTART = "systemctl restart etcd"
-LIBRARY = f"/usr/local/lib/etcdpilot/etcd-{NEW}"
+LIBRARY = f"/usr/local/libexec/etcdpilot/etcd-{NEW}"
 
 
 def upgraded_by_hand(site: Site) -> None:

@@ -51,6 +51,7 @@ TOOLS = {
     "etcd-discovery": ("etcd-discovery",),
     "dnsmasq-base": ("dnsmasq-base",),
     "prometheus": ("prometheus",),
+    "tcsh": ("tcsh",),
 }
 # Tools that Debian does not have: their packages at conda-forge, and the programs from them.
 FROM_CONDA_FORGE = {

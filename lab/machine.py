@@ -28,7 +28,7 @@ from lab.ledger import Run
 from lab.network import Node
 
 # Here, etcdpilot stores the programs of etcd on a host, with a directory for each version.
-LIBRARY = "usr/local/lib/etcdpilot"
+LIBRARY = "usr/local/libexec/etcdpilot"
 
 # A node of Kubernetes has real directories here, because containers need overlay mounts.
 _NODE_DIRECTORIES = ("containerd", "kubelet")

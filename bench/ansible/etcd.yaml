@@ -9,13 +9,13 @@
 
     - name: Copy the programs
       ansible.builtin.copy:
-        src: "{{ payload }}/usr/local/lib/etcdpilot/etcd-{{ version }}/"
-        dest: "/usr/local/lib/etcdpilot/etcd-{{ version }}/"
+        src: "{{ payload }}/usr/local/libexec/etcdpilot/etcd-{{ version }}/"
+        dest: "/usr/local/libexec/etcdpilot/etcd-{{ version }}/"
         mode: "0755"
 
     - name: Link the programs
       ansible.builtin.file:
-        src: "/usr/local/lib/etcdpilot/etcd-{{ version }}/{{ item }}"
+        src: "/usr/local/libexec/etcdpilot/etcd-{{ version }}/{{ item }}"
         dest: "/usr/local/bin/{{ item }}"
         state: link
       loop: [etcd, etcdctl, etcdutl]

@@ -65,7 +65,7 @@ class SimulatedHost:
         files = tuple(self.files.values())
         process = None
         if self.running:
-            program = f"/usr/local/lib/etcdpilot/etcd-{self.ran}/etcd"
+            program = f"/usr/local/libexec/etcdpilot/etcd-{self.ran}/etcd"
             process = Process(1, program, (), self.environment, self.started)
         active = "active" if self.running else "inactive"
         unit = unit_path(member) if self.files else ""

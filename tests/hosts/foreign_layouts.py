@@ -383,6 +383,6 @@ def clear(hosts: Sequence[Host]) -> None:
         host.kill("etcd")
         host.run(
             "rm -rf /etc/etcd* /etc/default/etcd /app /opt/bin /etc/kubernetes /etc/ssl/etcd /root/*.etcd /var/lib/etcd* "
-            "/usr/bin/etcd /usr/local/bin/etcd* /usr/local/lib/etcdpilot /run/etcdpilot "
+            "/usr/bin/etcd /usr/local/bin/etcd* /usr/local/libexec/etcdpilot /run/etcdpilot "
             "/etc/systemd/system/etcd.service* /usr/lib/systemd/system/etcd.service; systemctl daemon-reload"
         )

@@ -62,6 +62,6 @@ def fingerprint(host: Host) -> str:
     started."""
     files = host.output_of(
         "stat -c '%n %Y %Z %i' /etc/etcd /etc/etcd/* /etc/etcd/tls/* /etc/systemd/system/etcd.service "
-        "/usr/local/bin/etcd* /usr/local/lib/etcdpilot/* /usr/local/lib/etcdpilot/*/*"
+        "/usr/local/bin/etcd* /usr/local/libexec/etcdpilot/* /usr/local/libexec/etcdpilot/*/*"
     )
     return f"{files}\n{pid(host)} {host.show('etcd', 'NRestarts')} {host.show('etcd', 'ExecMainStartTimestampMonotonic')}"

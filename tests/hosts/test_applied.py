@@ -195,7 +195,7 @@ def by_hand(prod: Site, kind: str) -> tuple[Host, str]:
             return host, f"install etcd 3.5.30 on {leader}"
         case "same binary, other bytes":
             host.run(
-                "cd /usr/local/lib/etcdpilot/etcd-3.5.30; cp etcd x; printf x >>x; sleep 0.01; mv x etcd"
+                "cd /usr/local/libexec/etcdpilot/etcd-3.5.30; cp etcd x; printf x >>x; sleep 0.01; mv x etcd"
             )
             return host, f"install etcd 3.5.30 on {leader}"
         case "running flags":

@@ -176,7 +176,7 @@ def test_a_first_apply_with_one_host_unreachable_touches_nothing_and_names_it(si
     assert "etcd-2" in said and site.lab.hosts[2].address in said, said
     for host in site.lab.hosts[:2]:
         assert (
-            host.run("ls /etc/etcd /var/lib/etcd /usr/local/lib/etcdpilot", check=False).stdout
+            host.run("ls /etc/etcd /var/lib/etcd /usr/local/libexec/etcdpilot", check=False).stdout
             == ""
         )
         assert host.show("etcd", "LoadState") == "not-found"
@@ -204,7 +204,9 @@ def test_if_a_host_fails_during_apply_it_is_named_and_running_apply_again_finish
     going = begin(site)
     lost = site.lab.hosts[1]
     until(
-        lambda: lost.run("ls -d /usr/local/lib/etcdpilot/*.new/etcd", check=False).returncode == 0,
+        lambda: (
+            lost.run("ls -d /usr/local/libexec/etcdpilot/*.new/etcd", check=False).returncode == 0
+        ),
         30,
     )
     going.send_signal(signal.SIGSTOP)  # before all files are copied

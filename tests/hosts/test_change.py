@@ -15,6 +15,7 @@ from lab.network import node_of
 from lab.probes import until
 from tests.etcd_versions import all_versions
 from tests.extent import LONG, WRITES_PER_SECOND
+from tests.hosts.other_systems import make_unusual
 from tests.hosts.site import ETCDPILOT, Site
 
 
@@ -62,6 +63,7 @@ def test_with_restart_always_systemd_does_not_start_a_removed_member_again(site:
 
 
 def test_a_member_whose_machine_is_gone_is_replaced_on_another(site: Site) -> None:
+    make_unusual(site.lab.hosts)
     site.member("etcd-1").power_cut()
     site.run("member", "replace", "etcd-1", "--host", site.lab.hosts[4].address, "--yes")
     assert set(states(site).values()) == {"voting"} and len(states(site)) == 3

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from lab import Lab
+from lab.commands import run, succeeds
 from tests.hosts.site import Site
 
 
@@ -27,3 +28,33 @@ def test_hosts_are_measured_and_a_slow_network_and_a_cut_are_found(
     assert ("CLU-019", "cluster") in found
     for host in three_hosts.hosts:
         assert "etcdpilot-disk-test" not in host.output_of("ls -a /var/lib")
+
+
+def test_ports_that_a_firewall_rejects_are_found_before_a_member_listens(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    """The packet filter is real. firewall-cmd and ufw are imitated."""
+    site, (_, h2, h3) = Site(three_hosts, tmp_path / "site").init(bare=True), three_hosts.hosts
+    firewalls = (
+        (h2, "firewall-cmd", "echo internal", "tcp dport { 2379, 2380 } reject with tcp reset"),
+        (h3, "ufw", "echo Status: active", "tcp dport 2380 drop"),
+    )
+    try:
+        for host, program, script, rule in firewalls:
+            host.write_offline(f"usr/sbin/{program}", f"#!/bin/sh\n{script}\n")
+            host.run(f"chmod 755 /usr/sbin/{program}")
+            chain = f"chain input {{ type filter hook input priority 0; iif != lo {rule}; }}"
+            with three_hosts.inside_host(host.name):
+                run(["nft", "-f", "-"], stdin=f"table ip closed {{\n{chain}\n}}\n")
+        said = site.run("check", "hosts", code=1).stdout
+    finally:
+        for host in (h2, h3):
+            with three_hosts.inside_host(host.name):
+                succeeds(["nft", "delete table ip closed"])
+    words = " ".join(said.split())
+    assert f"etcd-2 and this machine at {h2.address}, ports 2379 and 2380" in words
+    assert "firewall-cmd --zone internal --add-port=2379/tcp --add-port=2380/tcp" in words
+    assert "ufw allow 2380/tcp" in words and "ufw allow 2379" not in words
+    report = site.json_output("check", "hosts")
+    assert "CLU-011" not in {each["rule"] for each in report["findings"]}
+    assert len(report["from_here"]) == 3 and ":23" not in h2.output_of("ss -Hltn")

@@ -149,7 +149,7 @@ def test_an_etcd_that_another_cluster_file_built_is_not_overwritten(
 
 # Freeing hosts
 
-OURS = "/etc/etcd /usr/local/lib/etcdpilot /usr/local/bin/etcd* /etc/systemd/system/etcd* /etc/systemd/system/*/etcd*"
+OURS = "/etc/etcd /usr/local/libexec/etcdpilot /usr/local/bin/etcd* /etc/systemd/system/etcd* /etc/systemd/system/*/etcd*"
 
 
 def left_over(host: Host) -> str:

@@ -5,6 +5,7 @@ import shlex
 
 from lab.probes import until
 from tests.hosts.foreign_layouts import DEBIAN, build
+from tests.hosts.other_systems import make_unusual
 from tests.hosts.site import ETCD, Site, bring_programs
 from tests.hosts.test_over_ssh import lines_of, problems_over_ssh, selecting, wait_until_healthy
 
@@ -20,6 +21,7 @@ def test_the_data_of_all_members_is_fetched_salvaged_and_only_renamed(three_host
     hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
     build(hosts, DEBIAN, ETCD)
     bring_programs(hosts, ETCD)
+    make_unusual(hosts)
     wait_until_healthy(site, hosts)
     site.run("kv", "put", "kept", "written-before", *selecting(hosts))
     for host in hosts:

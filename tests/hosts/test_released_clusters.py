@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+from tests.extent import LONG
+from tests.hosts.other_systems import make_unusual
 from tests.hosts.site import Site, pid
 from tests.released.program import NO_HISTORY, RELEASES, unpack
 
@@ -17,7 +19,7 @@ TLS = "tls:\n"
 @pytest.mark.parametrize("variant", ["as init writes it", "with flags and without TLS"])
 def test_a_cluster_of_a_release_needs_no_restart(three_hosts, tmp_path, release, variant):
     tree = unpack(release, tmp_path / "release") or pytest.skip(NO_HISTORY)
-    site = Site(three_hosts, tmp_path / "site").init()
+    site = Site(three_hosts, tmp_path / "site").init(bare=True)
 
     def released(*words: str) -> None:
         done = three_hosts.controller(
@@ -41,3 +43,23 @@ def test_a_cluster_of_a_release_needs_no_restart(three_hosts, tmp_path, release,
     site.apply()
     assert site.has_nothing_to_do() and site.healthy()
     assert [pid(host) for host in three_hosts.hosts] == processes
+    if variant == "as init writes it":
+        moves_its_binaries_at_a_restart(site)
+
+
+def moves_its_binaries_at_a_restart(site: Site) -> None:
+    def places() -> list[str]:
+        running = (host.output_of(f"readlink /proc/{pid(host)}/exe") for host in site.lab.hosts)
+        return [each.split("/")[3] for each in running]
+
+    make_unusual(site.lab.hosts)
+    assert places() == ["lib"] * 3
+    site.run("restart", "--member", "etcd-1", "--yes")
+    assert places() == ["lib", "libexec", "lib"] and site.has_nothing_to_do()
+    if LONG:
+        site.run("backup", "save", "s.db")
+        site.run("restore", "s.db", "--yes-i-mean", "prod")
+        assert places() == ["libexec"] * 3 and site.healthy()
+    site.run("destroy", "--yes-i-mean", "prod")
+    for host in site.lab.hosts:
+        assert host.output_of("ls -d /usr/local/*/etcd* 2>/dev/null || :") == ""

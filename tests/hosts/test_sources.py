@@ -54,7 +54,7 @@ def test_an_archive_that_matches_its_published_digest_is_installed_and_fetched_o
     site.apply(env=cache(tmp_path))
     assert site.healthy()
     for host in three_hosts.hosts:
-        assert sorted(host.output_of("ls /usr/local/lib/etcdpilot/etcd-*").split()) == [
+        assert sorted(host.output_of("ls /usr/local/libexec/etcdpilot/etcd-*").split()) == [
             "SHA256SUMS",
             "etcd",
             "etcdctl",
@@ -94,7 +94,7 @@ def test_a_digest_that_does_not_match_stops_it_before_any_host_has_a_byte(
     done = site.apply(code=2, env=cache(tmp_path))
     assert "does not have the expected SHA-256" in done, done
     for host in three_hosts.hosts:
-        assert host.run("ls /usr/local/lib/etcdpilot/etcd*", check=False).returncode != 0
+        assert host.run("ls /usr/local/libexec/etcdpilot/etcd*", check=False).returncode != 0
         assert host.show("etcd", "LoadState") == "not-found"
     site.edit(
         (

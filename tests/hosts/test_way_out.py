@@ -15,6 +15,7 @@ from lab.host import Host
 from lab.probes import until
 from tests.extent import LONG
 from tests.hosts.foreign_layouts import ALLBLUE, KUBERNETES, MASTERS, Layout, build
+from tests.hosts.other_systems import make_unusual
 from tests.hosts.site import Site
 from tests.hosts.test_adopted_certificates import redate
 from tests.hosts.test_adopting import under_load
@@ -79,6 +80,7 @@ def test_a_tutorial_cluster_reaches_3_6_with_all_its_keys(
         host.put(etcd.directory / "etcdctl", f"{layout.program}ctl", 0o755)
     for key, value in V2_KEYS.items():
         until(lambda k=key, v=value: v2_etcdctl(three_hosts, layout, "set", k, v) == v, 60)
+    make_unusual(hosts)
     site = Site(three_hosts, tmp_path)
     site.write(site.run("adopt", "--name", site.name, *(each.address for each in hosts)).stdout)
     until(site.healthy, 60)  # a quorum was enough for the keys, so a member may still be starting

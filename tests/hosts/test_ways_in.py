@@ -102,7 +102,7 @@ def test_packages_are_fetched_and_unpacked_on_the_controller_and_installed_nowhe
     assert code == 0, said
     assert site.healthy() and site.json_output("status")["cluster"]["version"] == "3.4.23"
     for host in site.lab.hosts:
-        assert sorted(host.output_of("ls /usr/local/lib/etcdpilot/etcd-3.4.23").split()) == [
+        assert sorted(host.output_of("ls /usr/local/libexec/etcdpilot/etcd-3.4.23").split()) == [
             "SHA256SUMS",
             "etcd",
             "etcdctl",

@@ -204,11 +204,8 @@ def test_root_writes_no_file_of_a_member_through_a_link_of_etcds_user(tmp_path: 
     (theirs / "config").unlink()
     (theirs / "config").mkdir()
     replace = f"mv {theirs}/config {theirs}/away; ln -s {victim} {theirs}/config; chown -h nobody {theirs}/config"
-    said = write(f'tar() {{ {replace}; command tar "$@"; }}\n')
-    assert "another user can change a link" in said
-    assert {each.stat().st_uid for each in victim.iterdir()} == {0}, (
-        "no file there may belong to etcd's user"
-    )
+    said = write(f'chown() {{ unset -f chown; {replace}; chown "$@"; }}\n')
+    assert said and not [*victim.iterdir()]
 
     os.chown(theirs / "config", 0, -1, follow_symlinks=False)
     os.chown(theirs, 0, -1)

@@ -216,7 +216,7 @@ def test_a_program_of_root_in_a_directory_of_its_services_user_is_not_run(tmp_pa
 @pytest.mark.parametrize(
     ("running", "used"),
     [
-        ("/usr/local/lib/etcdpilot/etcd-3.5.30", "/usr/local/lib/etcdpilot/etcd-3.5.30"),
+        ("/usr/local/libexec/etcdpilot/etcd-3.5.30", "/usr/local/libexec/etcdpilot/etcd-3.5.30"),
         ("/var/lib/etcd/lib/etcdpilot/etcd-3.5.30", "/usr/local/bin"),
     ],
 )

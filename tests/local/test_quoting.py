@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from etcdpilot.hosts.preopened_shell import WAITING_SHELL, script_line
+from etcdpilot.hosts.preopened_shell import BEGIN, WAITING_SHELL, script_line
 from etcdpilot.hosts.quoting import command, quote
 from tests.extent import examples
+from tests.hosts.other_systems import TCSH
 
 NEEDS_ROOT = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
 SCRIPT = "for word; do printf '%s\\0' \"$word\"; done"
@@ -41,12 +43,17 @@ def test_special_characters_reach_a_remote_script_unchanged(become_root):
 
 
 @NEEDS_ROOT
-def test_arguments_with_special_characters_reach_a_remote_script_unchanged():
+@pytest.mark.parametrize("login_shell", ["sh", "bash", TCSH], ids=os.path.basename)
+def test_arguments_with_special_characters_reach_a_remote_script_unchanged(login_shell):
+    shell = shutil.which(login_shell) or pytest.skip("this shell is not installed")
     said = script_line(SCRIPT + "\ncat", *CORPUS) + b"its own\ninput\0"
     done = subprocess.run(
-        ["/bin/sh", "-c", WAITING_SHELL], input=said, capture_output=True, check=True, timeout=20
+        [shell, "-c", WAITING_SHELL], input=said, capture_output=True, check=True, timeout=20
     )
-    assert os.fsdecode(done.stdout).split("\0")[:-1] == [*CORPUS, "its own\ninput"]
+    assert os.fsdecode(done.stdout.partition(BEGIN)[2]).split("\0")[:-1] == [
+        *CORPUS,
+        "its own\ninput",
+    ]
 
 
 @settings(max_examples=examples(150), deadline=None)

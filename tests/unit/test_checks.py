@@ -13,10 +13,19 @@ from etcdpilot.cli.check.hosts import as_text as hosts_text
 from etcdpilot.cli.check.perf import as_text as speed_text
 from etcdpilot.diagnosing.machines import host_findings
 from etcdpilot.hosts.measuring import MEASURE, arguments, measured
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.hardware import Load
-from etcdpilot.model.reports.host_checks import HostCheck, HostReport, Link, percentile
+from etcdpilot.model.reports.host_checks import (
+    HERE,
+    Firewall,
+    FirewallKind,
+    HostCheck,
+    HostReport,
+    Link,
+    percentile,
+)
 from etcdpilot.model.reports.performance import Performance, Times
 from etcdpilot.model.state.observation import Machine
 from etcdpilot.workflows.performance import RAMP_SECONDS, wanted_by
@@ -65,6 +74,32 @@ def test_blocked_ports_slow_links_and_packet_loss_are_reported():
     assert rules(links=(blocked,)) == ["CLU-011 error etcd-0"]
     assert rules(links=(replace(LINKS[0], round_trip=0.08),)) == ["CLU-019 warning cluster"]
     assert rules(links=(replace(LINKS[0], loss=0.2),)) == ["CLU-019 error etcd-0"]
+
+
+@pytest.mark.parametrize(
+    ("firewall", "commands"),
+    [
+        (None, []),
+        (Firewall(FirewallKind.UFW), ["ufw allow 2380/tcp"]),
+        (
+            Firewall(FirewallKind.FIREWALLD, "internal"),
+            [f"firewall-cmd --zone internal --add-port=2380/tcp{x}" for x in ("", " --permanent")],
+        ),
+    ],
+)
+def test_a_closed_port_is_one_finding_with_the_commands_of_its_firewall(firewall, commands):
+    hosts = (HOSTS[0], replace(HOSTS[1], firewall=firewall, peer_port=2380), HOSTS[2])
+    closed = replace(LINKS[0], blocked=((2380, "No route to host"),))
+    links = tuple(replace(closed, source=each) for each in (HERE, "etcd-0", "etcd-2"))
+    (finding,) = host_findings(hosts, links, (), Load.SMALL)
+    assert (finding.where, finding.severity) == ("etcd-1", Severity.ERROR)
+    assert [each.line() for each in Remedy(finding.remedy).commands] == commands
+    (finding,) = host_findings(hosts, links[:1], (), Load.SMALL)
+    assert finding.severity is Severity.WARNING
+
+
+def test_ports_that_could_not_be_checked_are_named():
+    assert rules(links=(replace(LINKS[0], ports_checked=False),)) == ["CLU-011 warning etcd-0"]
 
 
 def test_a_refusal_of_apply_is_among_the_findings():

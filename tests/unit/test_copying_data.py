@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import io
 import subprocess
-import tarfile
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -16,49 +15,65 @@ from google_crc32c import extend
 
 from etcdpilot.hosts.copying import COPY, Unpacking, copy_here
 from etcdpilot.hosts.login import SshLogin
+from etcdpilot.hosts.preopened_shell import BEGIN
 from etcdpilot.hosts.shell import Shell
 from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT, encoded
 from etcdpilot.libs.wal.summary import read_log
 from etcdpilot.model.errors import HostFailed
 
+SEGMENT = f"member/wal/{0:016x}-{0:016x}.wal"
+
+
+def sent_from(data: Path, unpacking: Unpacking, files: dict[str, bytes]) -> bytes:
+    for name, content in files.items():
+        (data / name).parent.mkdir(parents=True, exist_ok=True)
+        (data / name).write_bytes(content)
+    words = ["sh", "-c", COPY, "sh", unpacking.mark, str(data)]
+    return subprocess.run(words, capture_output=True, check=True).stdout
+
+
+def files_in(folder: Path) -> dict[str, bytes]:
+    found = (each for each in folder.rglob("*") if each.is_file())
+    return {each.relative_to(folder).as_posix(): each.read_bytes() for each in found}
+
+
+@pytest.mark.parametrize("size", [1, 31, 4129, 1 << 20])
+def test_the_files_of_etcd_arrive_however_the_stream_is_cut(tmp_path: Path, size: int) -> None:
+    kept = {"member/snap/db": bytes(range(256)) * 40, SEGMENT: b""}
+    unpacking = Unpacking(tmp_path / "copy")
+    sent = sent_from(tmp_path, unpacking, kept | {"member/wal/x.wal": b"x" * 9000})
+    for start in range(0, len(sent), size):
+        unpacking.feed(sent[start : start + size])
+    unpacking.end()
+    assert files_in(unpacking.into) == kept
+
+
+def test_a_stream_that_ends_early_is_an_error(tmp_path: Path) -> None:
+    with closing(Unpacking(tmp_path / "copy")) as unpacking:
+        unpacking.feed(sent_from(tmp_path, unpacking, {"member/snap/db": b"database"})[:-1])
+        with pytest.raises(OSError, match="did not send all"):
+            unpacking.end()
+
 
 def test_data_that_cannot_be_written_to_this_machine_ends_with_the_reason(tmp_path: Path) -> None:
-    stream = io.BytesIO()
-    with tarfile.open(fileobj=stream, mode="w") as archive:
-        entry = tarfile.TarInfo("member/snap/db")
-        entry.size = 1 << 20
-        archive.addfile(entry, io.BytesIO(bytes(entry.size)))
     (tmp_path / "member").touch()  # where the directory should be
     unpacking = Unpacking(tmp_path)
     with pytest.raises(NotADirectoryError):
-        unpacking.feed(stream.getvalue())
-
-
-@pytest.mark.parametrize(("code", "accepted"), [(1, True), (2, False)])
-def test_a_log_may_change_while_it_is_copied(code: int, accepted: bool, tmp_path: Path) -> None:
-    """A member that runs without a majority still writes its votes. tar then exits with 1."""
-    (tmp_path / "tar").write_text(f"#!/bin/sh\nexit {code}\n")
-    (tmp_path / "tar").chmod(0o755)
-    command = ["/bin/sh", "-c", COPY, "sh", str(tmp_path)]
-    ended = subprocess.run(command, env={"PATH": str(tmp_path)}, check=False)
-    assert (ended.returncode == 0) is accepted
+        unpacking.feed(sent_from(tmp_path / "data", unpacking, {"member/snap/db": b"database"}))
 
 
 def test_a_database_is_copied_although_its_wal_is_missing(tmp_path: Path) -> None:
-    (tmp_path / "member/snap").mkdir(parents=True)
-    (tmp_path / "member/snap/db").touch()
-    sent = subprocess.run(
-        ["sh", "-c", COPY, "sh", tmp_path], capture_output=True, check=True
-    ).stdout
-    with tarfile.open(fileobj=io.BytesIO(sent)) as archive:
-        assert "member/snap/db" in archive.getnames()
+    unpacking = Unpacking(tmp_path / "copy")
+    unpacking.feed(sent_from(tmp_path, unpacking, {"member/snap/db": b"database"}))
+    unpacking.end()
+    assert files_in(unpacking.into) == {"member/snap/db": b"database"}
 
 
 def test_a_full_disk_of_this_machine_is_not_reported_as_a_lost_connection(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def read(size: int = 0) -> bytes:
-        return b"piece"
+        return BEGIN + b"piece"
 
     def full(piece: bytes) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
@@ -110,9 +125,8 @@ def test_a_wal_behind_a_link_is_copied(tmp_path, over_ssh):
     (disk / segment).write_bytes(b"log")
     (data / "member/wal").symlink_to(disk)
     if over_ssh:
-        sent = subprocess.run(["sh", "-c", COPY, "sh", data], capture_output=True, check=True)
         unpacking = Unpacking(into)
-        unpacking.feed(sent.stdout)
+        unpacking.feed(sent_from(data, unpacking, {}))
         unpacking.end()
     else:
         copy_here(data, into)

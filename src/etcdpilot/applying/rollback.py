@@ -54,7 +54,7 @@ def without_leaked_key(file: FileToWrite) -> FileToWrite:
 async def keep_programs(name: str, context: StepContext) -> None:
     member = context.wanted.machine(name)
     process = (await context.driver(name).inspect()).process
-    if process is not None and process.executable.startswith(f"{member.paths.library}/"):
+    if process is not None and member.paths.is_in_library(process.executable):
         way = context.rollbacks.get(name, RollbackState())
         context.rollbacks[name] = replace(way, programs=posixpath.dirname(process.executable))
 

@@ -40,13 +40,13 @@ async def install_on(name: str, version: str, context: StepContext) -> None:
     """A previous release is still on the host, even if the source no longer has it."""
     member = context.wanted.machine(name)
     host = await context.hosts.host(name)
-    kept = f"{member.paths.library}/etcd-{version}"
-    if Version.parse(version) != context.wanted.version and await holds(
-        kept, version, name, context.wanted, context.hosts
-    ):
-        await record_next_release(name, Version.parse(version), "", context)
-        await host.point_to(kept, member.paths.bin)
-        return
+    is_previous = Version.parse(version) != context.wanted.version
+    for library in member.paths.libraries if is_previous else ():
+        kept = f"{library}/etcd-{version}"
+        if await holds(kept, version, name, context.wanted, context.hosts):
+            await record_next_release(name, Version.parse(version), "", context)
+            await host.point_to(kept, member.paths.bin)
+            return
     if own := await own_programs(name, version, context.wanted, context.hosts):
         await record_next_release(name, Version.parse(version), "", context)
         binaries = Binaries(version, own, member.paths.library, member.paths.bin)

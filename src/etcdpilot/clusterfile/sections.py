@@ -151,8 +151,8 @@ class SshSection(Section):
     port: Port | None = optional("SSH port. Default: as in ~/.ssh/config, or 22.")
     identity: LocalPath | None = optional("Private key.")
     host_keys: Literal["strict", "accept-new"] | None = optional(
-        "strict: the key of a host must be in known_hosts. accept-new: keys of new hosts are "
-        "accepted and recorded.",
+        "strict: the key of a host must be in known_hosts, unless ~/.ssh/config says accept-new. "
+        "accept-new: keys of new hosts are accepted and recorded.",
         "strict",
     )
     jump: Jump | None = optional(

@@ -10,11 +10,18 @@ from etcdpilot.diagnosing.thresholds import (
     DISK_RESERVE,
     SLOW_ROUND_TRIP,
 )
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.hardware import RECOMMENDED, Load, shortcomings
-from etcdpilot.model.reports.host_checks import HostCheck, Link, percentile
+from etcdpilot.model.reports.host_checks import (
+    HERE,
+    Firewall,
+    FirewallKind,
+    HostCheck,
+    Link,
+    percentile,
+)
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
 from etcdpilot.model.units import milliseconds, size
@@ -29,7 +36,8 @@ def host_findings(
     load: Load,
     quota: int = DEFAULT_QUOTA,
 ) -> tuple[Finding, ...]:
-    """The worst first. `quota`: how large the database may become."""
+    """The worst first. `quota`: how large the database may become. `links`: also those from this
+    machine."""
     found = [refusal_finding(refusal) for refusal in refusals]
     for host in hosts:
         found += weak_machine(host, load)
@@ -37,8 +45,10 @@ def host_findings(
         found += little_space(host, quota)
         found += wrong_clock(host, hosts)
         found += unknown_names(host)
-    for link in links:
-        found += blocked_ports(link)
+    for target in dict.fromkeys(link.target for link in links):
+        blocked = [link for link in links if link.target == target and link.blocked]
+        found += blocked_ports(blocked, next((x for x in hosts if x.name == target), None))
+    found += unchecked_ports(links)
     found += slow_links(links)
     return tuple(sorted(found, key=lambda finding: finding.severity.rank))
 
@@ -114,15 +124,62 @@ def unknown_names(host: HostCheck) -> Iterator[Finding]:
         )
 
 
-def blocked_ports(link: Link) -> Iterator[Finding]:
-    for port, why in link.blocked:
+def blocked_ports(links: list[Link], target: HostCheck | None) -> Iterator[Finding]:
+    """One finding for all `links` to one member, because its firewall is the usual cause."""
+    if not links:
+        return
+    first, sources = links[0], tuple(link.source for link in links)
+    ports = sorted({port for link in links for port, _ in link.blocked})
+    reasons = dict.fromkeys(why.rstrip(".") for link in links for _, why in link.blocked)
+    closed = (
+        f"{first.address}, port{'s' if len(ports) > 1 else ''} {listed(tuple(map(str, ports)))}"
+    )
+    is_of_one_member = len(links) == 1 and first.source != HERE
+    is_optional = sources == (HERE,) and target is not None and ports == [target.peer_port]
+    yield Finding(
+        "CLU-011",
+        Severity.WARNING if is_optional else Severity.ERROR,
+        first.source if is_of_one_member else first.target,
+        f"It cannot reach {first.target} at {closed}: {'; '.join(reasons)}."
+        if is_of_one_member
+        else f"It cannot be reached from {listed(sources)} at {closed}: {'; '.join(reasons)}.",
+        "Members must reach each other in both directions."
+        if sources != (HERE,)
+        else "etcdpilot needs the client port, and checks peer certificates at the peer port.",
+        opening(ports, first.target, target.firewall if target else None),
+    )
+
+
+def opening(ports: list[int], name: str, firewall: Firewall | None) -> Advice:
+    """Without `--reload`, which would drop the rules that firewalld has only at runtime."""
+    if firewall is None:
+        return (
+            f"Open TCP port {listed(tuple(map(str, ports)))} in the packet filter of the host of {name}, and in "
+            "firewalls and security groups on the way. No active firewalld or ufw was found there."
+        )
+    match firewall.kind:
+        case FirewallKind.FIREWALLD:
+            add = Command.shell("firewall-cmd").option("--zone", firewall.zone)
+            add = add.plus("{}", [f"--add-port={port}/tcp" for port in ports])
+            commands = [add, add.plus("--permanent")]
+        case FirewallKind.UFW:
+            commands = [Command.shell("ufw allow {}/tcp", port) for port in ports]
+    return Remedy(
+        f"{firewall.kind.value} is active on the host of {name}. As root there:",
+        *commands,
+        "This admits all sources. If it does not help, check firewalls and security groups on the way.",
+    )
+
+
+def unchecked_ports(links: tuple[Link, ...]) -> Iterator[Finding]:
+    for source in dict.fromkeys(link.source for link in links if not link.ports_checked):
         yield Finding(
             "CLU-011",
-            Severity.ERROR,
-            link.source,
-            f"It cannot reach {link.target} at {link.address}, port {port}: {why.rstrip('.')}.",
-            "Members must reach each other in both directions.",
-            f"Open port {port} on the host of {link.target}, and in firewalls between them.",
+            Severity.WARNING,
+            source,
+            "It was not checked whether it reaches the ports of the other members.",
+            "Its sshd forwards no connections.",
+            "Check the firewalls by hand, or set `AllowTcpForwarding local` in its sshd_config.",
         )
 
 

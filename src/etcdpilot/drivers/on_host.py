@@ -103,10 +103,10 @@ class HostDriver(Driver):
         await (await self.host()).enable(self.member.service.unit)
 
     async def start(self) -> None:
-        await (await self.host()).start(self.member.service.unit)
+        await (await self.host()).start(self.member.service.unit, self.member.paths.bin)
 
     async def restart(self) -> None:
-        await (await self.host()).restart(self.member.service.unit)
+        await (await self.host()).restart(self.member.service.unit, self.member.paths.bin)
 
     async def stop(self, *, stay_down: bool = False) -> None:
         host = await self.host()

@@ -26,7 +26,7 @@ class SystemdDriver(HostDriver):
 
     def may_run(self, directory: str) -> bool:
         """Only what root has installed, because it runs as root."""
-        return directory.startswith(f"{self.member.paths.library}/")
+        return self.member.paths.is_in_library(directory)
 
     async def previous(self, coming: FileToWrite) -> FileToWrite | None:
         """The unit of a package is elsewhere. One text can contain it and all its drop-ins."""

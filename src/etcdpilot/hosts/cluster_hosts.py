@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -105,7 +106,14 @@ async def is_behind_jump_host(member: MemberSpec) -> bool:
         return False
     from etcdpilot.hosts.login import SshLogin, jumps_of
 
-    return bool(await jumps_of(SshLogin.of(member.host, member.ssh)))
+    login = SshLogin.of(member.host, member.ssh)
+    try:
+        settings = await login.settings()
+    except ValueError:
+        return False  # the login reports it
+    # That of FreeIPA is set for all hosts, and connects directly.
+    proxy = settings.get("proxycommand")
+    return bool(jumps_of(login, settings) or (proxy and "sss_ssh_knownhostsproxy" not in proxy))
 
 
 def can_resolve(host: str) -> bool:
@@ -127,13 +135,24 @@ def needs_tunnels(wanted: ClusterSpec) -> bool:
 
 
 def has_jump(member: MemberSpec) -> bool:
-    """Whether it may be behind a jump host. Parsing ~/.ssh/config with asyncssh would be slow."""
-    if member.ssh.jump:
-        return True
+    """Whether it may be behind a jump host. Evaluating ~/.ssh/config would be slow."""
+    return bool(member.ssh.jump) or mentions_proxy(Path("~/.ssh/config").expanduser())
+
+
+def mentions_proxy(path: Path, depth: int = 4) -> bool:
+    """Also in the files that this one includes."""
     try:
-        return "proxyjump" in Path("~/.ssh/config").expanduser().read_text(errors="replace").lower()
+        text = path.read_text(errors="replace")
     except OSError:
         return False
+    if re.search(r"(?im)^\s*proxy(jump|command)", text):
+        return True
+    lines = re.findall(r"(?im)^\s*include[\s=]+(.*)", text) if depth else []
+    words = (word.strip('"') for line in lines for word in line.split())
+    home = Path.home()
+    patterns = (home / x[2:] if x.startswith("~/") else home / ".ssh" / x for x in words)
+    included = (each for x in patterns if x.name for each in Path("/").glob(str(x).lstrip("/")))
+    return any(mentions_proxy(each, depth - 1) for each in included)
 
 
 def hosts_of(wanted: ClusterSpec) -> ClusterHosts:

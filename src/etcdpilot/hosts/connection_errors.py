@@ -8,7 +8,9 @@ import socket
 import asyncssh
 
 from etcdpilot.hosts.host_keys import KeyChanged
-from etcdpilot.hosts.login import CONNECT_SECONDS, PASSPHRASE, SshLogin
+from etcdpilot.hosts.identities import PASSPHRASE
+from etcdpilot.hosts.login import CONNECT_SECONDS, NoAnswerInTime, SshLogin
+from etcdpilot.hosts.ssh_config import UnreadableSshConfig
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.locks import printable
@@ -61,8 +63,9 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
     match error:
         case KeyChanged():
             return (
-                f"Its host key differs from the one in {error}. It was reinstalled, or someone intercepts the connection.",
-                "If it was reinstalled: " + Command.shell("ssh-keygen -R {}", known_name(login)),
+                f"Its host key differs from the one in {error.file}. It was reinstalled, or someone intercepts the connection.",
+                "If it was reinstalled: "
+                + Command.shell("ssh-keygen -R {} -f {}", error.name, error.file),
             )
         case asyncssh.HostKeyNotVerifiable():
             return (
@@ -86,7 +89,7 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
                 f"A key cannot be used: {error}.",
                 f"Add it to the agent (ssh-add), or set ${PASSPHRASE}.",
             )
-        case asyncssh.ConfigParseError():
+        case UnreadableSshConfig():
             return f"The SSH configuration cannot be read: {error}.", "Correct that file."
         case socket.gaierror(errno=socket.EAI_AGAIN):
             return (
@@ -99,8 +102,9 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
                 "Correct it in the cluster file, or write the IP address.",
             )
         case TimeoutError():
+            seconds = error if isinstance(error, NoAnswerInTime) else CONNECT_SECONDS
             return (
-                f"It did not answer within {CONNECT_SECONDS} s.",
+                f"It did not answer within {seconds} s.",
                 "Check that the host runs, and that its SSH port is open. " + by_hand,
             )
         case asyncssh.Error():
@@ -118,7 +122,3 @@ def ssh_line(login: SshLogin) -> Command:
     ssh = Command.shell("ssh").option("-p", None if login.port in (0, 22) else login.port)
     ssh = ssh.option("-i", login.identity).option("-J", login.jump)
     return ssh.plus("{} true", f"{login.user}@{login.host}" if login.user else login.host)
-
-
-def known_name(login: SshLogin) -> str:
-    return login.host if login.port in (0, 22) else f"'[{login.host}]:{login.port}'"

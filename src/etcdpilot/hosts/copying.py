@@ -7,10 +7,9 @@ from __future__ import annotations
 
 import os
 import re
-import tarfile
-import threading
-from collections.abc import Callable
+import shutil
 from pathlib import Path
+from typing import BinaryIO
 
 # The log and the database, also one that the leader has sent and that is not in its place yet.
 # `0.tmp`, which etcd allocates in advance, is empty.
@@ -20,78 +19,75 @@ KEPT = re.compile(
 )
 PIECE = 1 << 20
 
-# $1 the data directory, $2 that of the WAL, if it is another one, to which member/wal may also
-# be a link. The database first, because its changes are in the log before. tar exits with 1 if a
-# file changed meanwhile: members that run without a majority still write their votes.
+# $1 a mark that no file contains, $2 the data directory, $3 that of the WAL, if it is another one.
+# Prints for each file the mark, its name, the mark and its content; then the mark twice. No size is
+# announced, because members that run without a majority still write their votes. The database comes
+# first, because its changes are in the log before.
 COPY = r"""
-cd -- "$1" || exit
-wal=${2:-}
-[ -n "$wal" ] || [ ! -L member/wal ] || wal=member/wal
-set --
-for each in member/snap member/wal; do
-    [ ! -e "$each" ] || [ "$each" = "$wal" ] || set -- "$@" "$each"
+mark=$1 wal=${3:-member/wal}
+cd -- "$2" || exit
+for file in member/snap/db member/snap/*.snap member/snap/*.snap.db "$wal"/*.wal; do
+    [ -f "$file" ] && [ ! -L "$file" ] || continue
+    case $file in *.wal) name=member/wal/${file##*/} ;; *) name=$file ;; esac
+    printf %s "$mark$name$mark"
+    dd if="$file" bs=1M iflag=nofollow,nonblock status=none || exit
 done
-[ ! -d "$wal" ] || set -- "$@" --transform='s|^\./|member/wal/|' -C "$wal" .
-tar -c -f - --exclude='*.tmp' --exclude='*.broken' "$@" || [ "$?" = 1 ]
+printf %s "$mark$mark"
 """
+LONGEST_NAME = 4096
 
 
 def copy_here(data: Path, into: Path) -> None:
     for path in sorted(data.glob("member/snap/*")) + sorted(data.glob("member/wal/*")):
         name = path.relative_to(data).as_posix()
         if KEPT.fullmatch(name):
-            with path.open("rb") as source:
-                keep(name, source.read, into)
+            with path.open("rb") as source, created(into / name) as copy:
+                shutil.copyfileobj(source, copy, PIECE)
 
 
-def keep(name: str, read: Callable[[int], bytes], into: Path) -> None:
-    place = into / name
+def created(place: Path) -> BinaryIO:
     place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with os.fdopen(os.open(place, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-        while piece := read(PIECE):
-            file.write(piece)
+    return os.fdopen(os.open(place, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb")
 
 
 class Unpacking:
-    """Unpacks a tar stream in a thread. Call `feed` with each piece, then `end`."""
+    """Writes the files in the output of COPY. Call `feed` with each piece, then `end`."""
 
     def __init__(self, into: Path) -> None:
-        self.into = into
-        self._out, self._in = (
-            os.fdopen(each, mode) for each, mode in zip(os.pipe(), ("rb", "wb"), strict=True)
-        )
-        self._wrong: Exception | None = None
-        self._thread = threading.Thread(target=self._unpack, daemon=True)
-        self._thread.start()
+        self.into, self.mark = into, os.urandom(16).hex()
+        self._rest = b""  # may be the beginning of a mark, or of a name
+        self._file: BinaryIO | None = None
+        self._is_in_name = self._has_ended = False
 
     def feed(self, piece: bytes) -> None:
-        """Raises like `end` if the thread has stopped."""
-        try:
-            self._in.write(piece)
-        except BrokenPipeError:
-            self.end()
-            raise
+        """OSError if a file cannot be written."""
+        *parts, self._rest = (self._rest + piece).split(self.mark.encode())
+        for part in parts:
+            if self._is_in_name:
+                self._open(part.decode(errors="replace"))
+            else:
+                self._write(part)
+                self.close()
+            self._is_in_name = not self._is_in_name
+        held = LONGEST_NAME + len(self.mark)
+        self._write(self._rest[:-held])
+        self._rest = self._rest[-held:]
 
     def end(self) -> None:
-        """OSError or tarfile.TarError if the stream was incomplete, or could not be written."""
-        try:
-            self._in.close()
-        except BrokenPipeError:
-            pass
-        self._thread.join()
-        if self._wrong is not None:
-            raise self._wrong
+        """OSError if the stream was incomplete."""
+        if not self._has_ended:
+            raise OSError("the host did not send all files")
 
-    def _unpack(self) -> None:
-        with self._out:
-            try:
-                with tarfile.open(fileobj=self._out, mode="r|") as archive:
-                    for entry in archive:
-                        if entry.isreg() and KEPT.fullmatch(entry.name):
-                            file = archive.extractfile(entry)
-                            assert file is not None
-                            keep(entry.name, file.read, self.into)
-                while self._out.read(PIECE):  # what follows the archive, so that `feed` can end
-                    pass
-            except (OSError, tarfile.TarError) as error:
-                self._wrong = error
+    def close(self) -> None:
+        file, self._file = self._file, None
+        if file is not None:
+            file.close()
+
+    def _open(self, name: str) -> None:
+        self._has_ended = not name
+        if KEPT.fullmatch(name):
+            self._file = created(self.into / name)
+
+    def _write(self, content: bytes) -> None:
+        if self._file is not None:
+            self._file.write(content)

@@ -51,9 +51,8 @@ for folder in "$place" "$data/member" "$data/member/snap" "$wal"; do
     [ ! -d "$folder" ] || { [ -r "$folder" ] && [ -x "$folder" ]; } || say hidden "$folder"
 done
 free=$(stat -f -c '%a %S %d %c' -- "$place" 2>/dev/null) && say free "$free"
-for each in "$data" "$data/member" "$data/member/snap" "$wal" "$data"/member/snap/* "$wal"/*; do
-    [ ! -e "$each" ] || printf '%s\0' "$each"
-done | xargs -0 -r stat -L --printf 'file\0%s %u %f %Z %U %n\0' -- 2>/dev/null
+stat -L --printf 'file\0%s %u %f %Z %U %n\0' -- \
+    "$data" "$data/member" "$data/member/snap" "$wal" "$data"/member/snap/* "$wal"/* 2>/dev/null
 if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
     # A file of another file system may have the same inode.
     for pid in $(sed -n "s/^[0-9]*: FLOCK .* \([0-9]*\) [0-9a-f:]*:$inode .*/\1/p" /proc/locks 2>/dev/null); do

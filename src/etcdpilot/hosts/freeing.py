@@ -34,12 +34,12 @@ def arguments(installed: Installation) -> tuple[str, ...]:
 # $1 the unit, $2 its timer, $3 the folder of the links, $4 the folder of the programs, $5 the
 # marker; then other files. The marker is removed last, so that the next run continues after an
 # interruption. Files that existed before etcdpilot are restored. Programs stay if another service
-# starts them.
+# starts them. They are removed from their former place too.
 FREE = r"""
 set -eu
 unit=$1 timer=$2 bin=$3 library=$4 marker=$5
 shift 5
-units=/etc/systemd/system
+units=/etc/systemd/system former=${library%/libexec/etcdpilot}/lib/etcdpilot
 
 disable() {
     [ ! -e "$units/$1" ] || systemctl -q disable --now -- "$1"
@@ -76,15 +76,17 @@ case $used in
 *)
     for name in etcd etcdctl etcdutl; do
         case $(readlink -- "$bin/$name" || :) in
-        "$library"/*) rm -f -- "$bin/$name" && put_back "$bin/$name" ;;
+        "$library"/* | "$former"/*) rm -f -- "$bin/$name" && put_back "$bin/$name" ;;
         esac
     done
     ;;
 esac
-case $library:$used in
-*"$library/"*) ;;
-*/lib/etcdpilot:*) rm -rf -- "$library" ;;
-esac
+for place in "$library" "$former"; do
+    case $place:$used in
+    *"$place/"*) ;;
+    */libexec/etcdpilot:* | */lib/etcdpilot:*) rm -rf -- "$place" ;;
+    esac
+done
 
 remove_empty "$@"
 rm -f -- "$marker"

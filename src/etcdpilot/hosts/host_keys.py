@@ -1,15 +1,18 @@
-"""Accepts host keys that are in known_hosts and, if the cluster file allows it, those of new
-hosts."""
+"""Accepts host keys that are in known_hosts and, if the cluster file or ~/.ssh/config allows it,
+those of new hosts."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 import asyncssh
+from asyncssh.public_key import get_certificate_algs
 
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.hosts.ssh_config import SshSettings
 from etcdpilot.model.spec.cluster import HostKeys
 
 DEFAULT_FILE = Path("~/.ssh/known_hosts")
@@ -17,44 +20,69 @@ SYSTEM_FILE = Path("/etc/ssh/ssh_known_hosts")
 
 
 class KeyChanged(Exception):
-    """The key of the host differs from the one in known_hosts; str() is the path of that file."""
+    """The key of the host differs from the one that `file` has for `name`."""
+
+    def __init__(self, name: str, file: Path) -> None:
+        super().__init__(name, file)
+        self.name, self.file = name, file
 
 
 class Trust(asyncssh.SSHClient):
-    """Decides about a key that is not in known_hosts. A key that has changed is never accepted."""
+    """Decides about a key that is not in known_hosts. A key that has changed is never accepted.
 
-    def __init__(
-        self, keys: HostKeys, known: asyncssh.SSHKnownHosts, file: Path, alias: str = ""
-    ) -> None:
-        self._keys, self._known, self._file, self._alias = keys, known, file, alias
+    `StrictHostKeyChecking no` and `UserKnownHostsFile none` are ignored: they are often set for all
+    hosts, and these hosts get the keys of a cluster.
+    """
+
+    def __init__(self, keys: HostKeys, settings: SshSettings) -> None:
+        users = settings.paths("userknownhostsfile") or [DEFAULT_FILE.expanduser()]
+        systems = settings.paths("globalknownhostsfile") or [SYSTEM_FILE]
+        alias = settings.get("hostkeyalias")
+        host, port = alias or settings.host, None if alias or settings.port == 22 else settings.port
+        self.name, self.file = f"[{host}]:{port}" if port else host, users[0]
+        self.known_keys = known_hosts([*users, *systems]).match(host, "", port)
         self.changed = False
+        self._accepts_new = (
+            keys is HostKeys.ACCEPT_NEW or settings.get("stricthostkeychecking") == "accept-new"
+        )
+
+    @property
+    def has_authority(self) -> bool:
+        return bool(self.known_keys[1])
+
+    @property
+    def algorithms(self) -> list[str]:
+        """To ask for first: a host has several keys, and only some may be known."""
+        own = (each for key in self.known_keys[0] for each in key.sig_algorithms)
+        signed = get_certificate_algs() if self.has_authority else ()
+        return [each.decode() for each in (*signed, *own)]
 
     def validate_host_public_key(
         self, host: str, addr: str, port: int, key: asyncssh.SSHKey
     ) -> bool:
-        name = self._alias or host
-        self.changed = bool(self._known.match(name, addr, port if port != 22 else None)[0])
-        if self.changed or self._keys is not HostKeys.ACCEPT_NEW:
+        self.changed = bool(self.known_keys[0])
+        if self.changed or not self._accepts_new:
             return False
-        write_down(self._file, name, port, key)
+        write_down(self.file, self.name, key)
         return True
 
 
 def known_hosts(paths: Iterable[Path]) -> asyncssh.SSHKnownHosts:
-    """The keys in all of these files that exist. Refused if other users can change one."""
-    found = [path for path in paths if path.is_file()]
-    for path in found:
+    """The keys in all of these files that exist. Refused if other users can change one. Damaged
+    lines are skipped, as by `ssh`."""
+    known = asyncssh.SSHKnownHosts()
+    for path in filter(Path.is_file, paths):
         require_trusted(path, "The list of known hosts", there=True)
-    return asyncssh.import_known_hosts(
-        "\n".join(path.read_text(errors="replace") for path in found)
-    )
+        for line in path.read_text(errors="replace").splitlines():
+            with suppress(ValueError):
+                known.load(line)
+    return known
 
 
-def write_down(file: Path, host: str, port: int, key: asyncssh.SSHKey) -> None:
+def write_down(file: Path, name: str, key: asyncssh.SSHKey) -> None:
     """Add a line to known_hosts."""
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     kind, data = key.export_public_key("openssh").decode().split()[:2]
-    name = host if port == 22 else f"[{host}]:{port}"
     handle = os.open(file, os.O_RDWR | os.O_APPEND | os.O_CREAT, 0o600)
     try:
         size = os.fstat(handle).st_size

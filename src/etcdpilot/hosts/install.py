@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.programs import OF_ROOT
 from etcdpilot.hosts.write import GO_TO, KEEP
 from etcdpilot.releases.local_binaries import ARCHITECTURES, PROGRAMS
@@ -79,6 +80,14 @@ sync -- "$program"
 """
 )
 
+# label_release FOLDER
+LABEL_RELEASE = (
+    LABEL
+    + r"""
+label_release() { ! command -v restorecon >/dev/null || { go_to "$1" && relabel .. . && label_binaries ./etcd*; }; }
+"""
+)
+
 # $1 the folder of this version, $2 the folder of the symlinks, $3 the manifest, $4 the version;
 # then the programs. The manifest is written last. If it exists, all programs are complete, so that
 # a repeated install checks only the manifest.
@@ -86,6 +95,7 @@ FINISH = (
     IS_WHOLE
     + GO_TO
     + KEEP
+    + LABEL_RELEASE
     + r"""
 set -eu
 umask 022
@@ -99,6 +109,7 @@ point_to() {
     [ "$(readlink -- "$bin/$1")" = "$folder/$1" ] && return
     ln -sfn -- "$folder/$1" "$bin/.$1.etcdpilot-new"
     mv -fT -- "$bin/.$1.etcdpilot-new" "$bin/$1"
+    label_binaries "$bin/$1"
 }
 
 if ! is_whole "$folder" "$@"; then
@@ -117,6 +128,7 @@ if ! is_whole "$folder" "$@"; then
     rm -rf -- "$folder.old"
     sync -- "$(dirname -- "$folder")"
 fi
+(label_release "$folder")
 mkdir -p -- "$bin"
 go_to "$bin"
 bin=.
@@ -125,18 +137,49 @@ for program; do point_to "$program"; done
 )
 
 
-# $1 the folder of installed programs, $2 the folder of the symlinks.
-POINT_TO = (
+# switch_to FOLDER LINKS
+SWITCH_TO = (
     GO_TO
+    + LABEL_RELEASE
     + r"""
-set -eu
-go_to "$2"
-for program in "$1"/etcd "$1"/etcdctl "$1"/etcdutl; do
-    [ -x "$program" ] || continue
-    name=${program##*/}
-    ln -sfn -- "$program" ".$name.etcdpilot-new"
-    mv -fT -- ".$name.etcdpilot-new" "$name"
-done
+switch_to() {
+    (label_release "$1") && go_to "$2" || return
+    for program in "$1"/etcdutl "$1"/etcdctl "$1"/etcd; do
+        [ -x "$program" ] || continue
+        name=${program##*/}
+        ln -sfn -- "$program" ".$name.etcdpilot-new" && mv -fT -- ".$name.etcdpilot-new" "$name" || return
+        label_binaries "./$name"
+    done
+}
+"""
+)
+
+# $1 the folder of installed programs, $2 the folder of the symlinks.
+POINT_TO = SWITCH_TO + 'switch_to "$1" "$2"'
+
+# relocate LINKS: if they lead to the former place (`LIBRARIES`), copies that release to the present
+# one, and switches them. The original stays, because another member may run it. If the copy fails,
+# as on a full disk, the member starts from the former place.
+RELOCATE = (
+    IS_WHOLE
+    + SWITCH_TO
+    + r"""
+copy_release() {
+    go_into_own "$1" && exec 7<. && umask 022 && make_folder "${2%/*}" && go_into_own "${2%/*}" || return
+    name=./${2##*/}
+    rm -rf -- "$name.new"
+    cp -R --preserve=mode,timestamps -- /proc/self/fd/7/. "$name.new" && sync -- "$name.new"/* "$name.new" &&
+        mv -T -- "$name.new" "$name" && sync . || { rm -rf -- "$name.new"; return 1; }
+}
+relocate() (
+    former=${1%/*}/lib/etcdpilot
+    [ -n "$1" ] && [ -d "$former" ] && old=$(readlink -- "$1/etcd") || exit 0
+    case $old in "$former"/etcd-*/etcd) old=${old%/etcd} ;; *) exit 0 ;; esac
+    new=${1%/*}/libexec/etcdpilot/${old##*/}
+    manifest=$(cat -- "$old/SHA256SUMS") && is_whole "$old" etcd || exit 0
+    [ -e "$new" ] || (copy_release "$old" "$new") || exit 0
+    is_whole "$new" etcd && (go_into_own "$new") && switch_to "$new" "$1"
+)
 """
 )
 

@@ -106,11 +106,13 @@ class Host(Protocol):
 
     async def enable(self, unit: str) -> None: ...
 
-    async def start(self, unit: str) -> None:
-        """Does not wait until the member is ready."""
+    async def start(self, unit: str, links: str = "") -> None:
+        """Does not wait until the member is ready. If the symlinks in `links` lead to the former
+        place of the binaries, these are first installed in the present one."""
 
-    async def restart(self, unit: str) -> None:
-        """Waits until the old process has ended, not until the new one is ready."""
+    async def restart(self, unit: str, links: str = "") -> None:
+        """Waits until the old process has ended, not until the new one is ready. `links` as for
+        `start`."""
 
     async def stop(self, unit: str) -> None:
         """Waits until its process has ended."""

@@ -159,7 +159,7 @@ case $shown in
         case $mains in *" $other "*) continue ;; esac
         service=$(sed -n 's|.*/\([^/]*\.service\).*|\1|p' "/proc/$other/cgroup" | head -n 1)
         # A process that was started by hand belongs to the service of sshd or of a session, but is not its main process.
-        if [ -n "$service" ] && [ "$(systemctl show --value -p MainPID -- "$service")" = "$other" ]; then
+        if [ -n "$service" ] && [ "$(systemctl show -p MainPID -- "$service")" = "MainPID=$other" ]; then
             say etcd "$(describe "$(systemctl show -p "$properties" -- "$service")")"
             continue
         fi

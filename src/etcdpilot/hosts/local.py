@@ -109,7 +109,7 @@ class LocalHost:
     async def enable(self, unit: str) -> None:
         """Nothing to do: after a restart of the machine, `up` starts local members."""
 
-    async def start(self, unit: str) -> None:
+    async def start(self, unit: str, links: str = "") -> None:
         if (process := self._process()) is not None:
             if not is_shutting_down(process):
                 return
@@ -133,7 +133,7 @@ class LocalHost:
         except (OSError, subprocess.CalledProcessError) as error:
             raise self._failed("etcd could not be started", error) from error
 
-    async def restart(self, unit: str) -> None:
+    async def restart(self, unit: str, links: str = "") -> None:
         refuse_sudo(self.home)  # before the member is stopped
         await self.stop(unit)
         await self.start(unit)

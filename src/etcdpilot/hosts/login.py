@@ -5,28 +5,43 @@ It never asks on the terminal. An encrypted key needs the agent or $ETCDPILOT_SS
 
 from __future__ import annotations
 
-import os
+import socket
+import subprocess
+import threading
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
 import asyncssh
+from asyncssh.encryption import get_encryption_algs
+from asyncssh.kex import get_kex_algs
+from asyncssh.mac import get_mac_algs
+from asyncssh.public_key import get_certificate_algs, get_public_key_algs
 
-from etcdpilot.files.permissions import require_trusted
-from etcdpilot.hosts.host_keys import DEFAULT_FILE, SYSTEM_FILE, KeyChanged, Trust, known_hosts
+from etcdpilot.hosts.host_keys import KeyChanged, Trust
+from etcdpilot.hosts.identities import offered_keys
+from etcdpilot.hosts.ssh_config import (
+    SshSettings,
+    UnreadableSshConfig,
+    environment_of_commands,
+    settings_for,
+)
 from etcdpilot.model.spec.cluster import HostKeys, Ssh
 
 CONNECT_SECONDS = 15
-# A host that does not answer three messages, five seconds apart, counts as disconnected.
+# A host that does not answer three messages, five seconds apart, counts as disconnected. This
+# overrides ServerAliveInterval: a command must notice in time that it cannot renew its lock.
 KEEPALIVE_SECONDS, KEEPALIVE_QUESTIONS = 5, 3
-PASSPHRASE = "ETCDPILOT_SSH_PASSPHRASE"
-CONFIGS = (
-    Path("~/.ssh/config"),
-    Path("/etc/ssh/ssh_config"),
-)  # the first value of a setting counts
 SSH_PORT = 22
 # Preferred, because they are fast: 68 MB take 80 ms of processor time, and 150 ms with chacha20.
-QUICK_CIPHERS = "^aes128-gcm@openssh.com,aes256-gcm@openssh.com"
+QUICK_CIPHERS = ("aes128-gcm@openssh.com", "aes256-gcm@openssh.com")
+FAMILIES = {"inet": socket.AF_INET, "inet6": socket.AF_INET6}
+
+
+class NoAnswerInTime(TimeoutError):
+    """str() is the number of seconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,66 +62,125 @@ class SshLogin:
         return cls(host, ssh.user, ssh.port, ssh.identity, ssh.host_keys, ssh.jump)
 
     def through(self, jump: str) -> SshLogin:
-        """The login for a jump host `[user@]host[:port]`, with the same identity and host keys."""
+        """The login for a jump host `[ssh://][user@]host[:port]`, with the same identity and host
+        keys."""
+        if jump.startswith("ssh://"):
+            jump = unquote(jump.removeprefix("ssh://").rstrip("/"))
         user, _, place = jump.rpartition("@")
         host, port = place, ""
         if place.startswith("["):
             host, _, port = place[1:].partition("]")
         elif place.count(":") == 1:
             host, _, port = place.partition(":")
-        return replace(self, host=host, user=user, port=int(port.lstrip(":") or SSH_PORT), jump="")
+        if not (number := port.lstrip(":") or str(SSH_PORT)).isdecimal():
+            raise UnreadableSshConfig(f"the jump host {jump} is not [USER@]HOST[:PORT]")
+        return replace(self, host=host, user=user, port=int(number), jump="")
+
+    async def settings(self) -> SshSettings:
+        return await settings_for(self.host, self.user, 0 if self.port == SSH_PORT else self.port)
 
 
-async def log_in(login: SshLogin) -> asyncssh.SSHClientConnection:
-    """Connect, through jump hosts if needed. Raises errors of asyncssh and of sockets."""
-    config = await said_in_config(login)
-    tunnel = None
-    for jump in await jumps_of(login):
-        tunnel = await through(tunnel, login.through(jump))
-    return await through(tunnel, login, config)
+async def log_in(login: SshLogin, behind: Sequence[str] = ()) -> asyncssh.SSHClientConnection:
+    """Connect, through jump hosts if needed. Raises errors of asyncssh and of sockets.
+
+    As with `ssh`, only the first jump host is reached through jump hosts of its own. `behind`: the
+    hosts for which this one is such a first one.
+    """
+    settings, tunnel = await login.settings(), None
+    jumps = [login.through(each) for each in jumps_of(login, settings)]
+    if jumps and not (behind and jumps[0].host in (login.host, *behind)):
+        tunnel = await log_in(jumps[0], (*behind, login.host))
+        for jump in jumps[1:]:
+            tunnel = await through(tunnel, jump)
+    return await through(tunnel, login, settings)
 
 
-async def jumps_of(login: SshLogin) -> list[str]:
+def jumps_of(login: SshLogin, settings: SshSettings) -> list[str]:
     """The jump hosts from the cluster file, or else from ~/.ssh/config."""
-    jumps = login.jump or str((await said_in_config(login)).get("ProxyJump") or "")
+    jumps = login.jump or settings.expanded(settings.get("proxyjump"))
     return [each.strip() for each in jumps.split(",") if each.strip() not in ("", "none")]
 
 
 async def through(
     tunnel: asyncssh.SSHClientConnection | None,
     login: SshLogin,
-    config: asyncssh.config.SSHConfig | None = None,
+    settings: SshSettings | None = None,
 ) -> asyncssh.SSHClientConnection:
     """Connect through `tunnel`, which is closed if this fails, or when the new connection ends."""
-    config = config or await said_in_config(login)
-    files = known_files(config)
-    known = known_hosts(files)
-    trust = Trust(login.keys, known, files[0], str(config.get("HostKeyAlias") or ""))
     try:
-        connection = await asyncssh.connect(
-            login.host,
-            login.port if login.port not in (0, SSH_PORT) else (),
-            tunnel=tunnel,
-            known_hosts=known,
-            client_factory=lambda: trust,
-            **identity(login),
-            **({} if config.get("Ciphers") else {"encryption_algs": QUICK_CIPHERS}),
-            **CONNECTION_OPTIONS,
-        )
-    except BaseException as error:
+        settings = settings or await login.settings()
+        command = "" if tunnel else settings.expanded(settings.get("proxycommand"))
+        with socket_to_proxy(command) as wire:
+            connection = await connected(login, settings, tunnel=tunnel, sock=wire)
+    except BaseException:
         if tunnel is not None:
             tunnel.close()
-        if trust.changed:
-            raise KeyChanged(str(files[0])) from error
         raise
     if tunnel is not None:
         connection.set_tunnel(tunnel)
     return connection
 
 
+@contextmanager
+def socket_to_proxy(command: str) -> Iterator[socket.socket | None]:
+    """Starts a ProxyCommand, which ends with its input. asyncssh would run it without a shell, and
+    take its messages for a part of the connection."""
+    if not command:
+        yield None
+        return
+    ours, theirs = socket.socketpair()
+    with theirs:
+        proxy = subprocess.Popen(
+            ["/bin/sh", "-c", f"exec {command}"],
+            stdin=theirs.fileno(),
+            stdout=theirs.fileno(),
+            env=environment_of_commands(),
+            start_new_session=True,  # after Ctrl-C, the lock must still be released
+        )
+    threading.Thread(target=proxy.wait, daemon=True).start()
+    try:
+        yield ours
+    except BaseException:
+        proxy.terminate()
+        ours.close()
+        raise
+
+
+async def connected(
+    login: SshLogin, settings: SshSettings, **way: Any
+) -> asyncssh.SSHClientConnection:
+    trust = Trust(login.keys, settings)
+    seconds = int(settings.get("connecttimeout") or 0) or CONNECT_SECONDS
+    async with offered_keys(settings, login.identity) as keys:
+        provider = settings.get("pkcs11provider") or None
+        try:
+            return await asyncssh.connect(
+                settings.host,
+                settings.port,
+                username=settings.user,
+                known_hosts=trust.known_keys,
+                client_factory=lambda: trust,
+                client_keys=keys or ([] if provider else None),
+                client_certs=[each for each in settings.paths("certificatefile") if each.is_file()],
+                pkcs11_provider=provider,
+                connect_timeout=seconds,
+                login_timeout=seconds + CONNECT_SECONDS,
+                **way,
+                **route(settings),
+                **algorithms(settings, trust),
+                **CONNECTION_OPTIONS,
+            )
+        except TimeoutError as error:
+            raise NoAnswerInTime(seconds) from error
+        except asyncssh.HostKeyNotVerifiable as error:
+            if trust.changed:
+                raise KeyChanged(trust.name, trust.file) from error
+            raise
+
+
 CONNECTION_OPTIONS: dict[str, Any] = {
-    "connect_timeout": CONNECT_SECONDS,
-    "login_timeout": CONNECT_SECONDS,
+    "config": None,
+    "agent_path": None,  # its keys are among `client_keys`
     "keepalive_interval": KEEPALIVE_SECONDS,
     "keepalive_count_max": KEEPALIVE_QUESTIONS,
     "password_auth": False,
@@ -114,47 +188,37 @@ CONNECTION_OPTIONS: dict[str, Any] = {
 }
 
 
-def identity(login: SshLogin) -> dict[str, Any]:
-    """The user and the keys: the given one, or those of ~/.ssh/config and of the agent."""
-    chosen: dict[str, Any] = {"config": configs(), "ignore_encrypted": PASSPHRASE not in os.environ}
-    if login.user:
-        chosen["username"] = login.user
-    if login.identity:
-        chosen["client_keys"] = [Path(login.identity).expanduser()]
-    if PASSPHRASE in os.environ:
-        chosen["passphrase"] = os.environ[PASSPHRASE]
-    return chosen
+def route(settings: SshSettings) -> dict[str, Any]:
+    source = settings.get("bindaddress")
+    family = settings.get("addressfamily").lower().removeprefix("af_")
+    return {
+        "family": FAMILIES.get(family, socket.AF_UNSPEC),
+        "local_addr": (source, 0) if source else None,
+        "env": list(settings.values.get("setenv", ())),
+    }
 
 
-def configs() -> list[Path]:
-    """Refused, as by OpenSSH, if other users can change one: it may contain commands to run."""
-    found = [path for each in CONFIGS if os.access(path := each.expanduser(), os.R_OK)]
-    for path in found:
-        require_trusted(path, "The SSH configuration", there=True)
-    return found
+def algorithms(settings: SshSettings, trust: Trust) -> dict[str, Any]:
+    """Those that the configuration allows, and asyncssh knows."""
 
+    def allowed(name: str, known: Iterable[bytes], first: Sequence[str] = ()) -> list[str] | str:
+        listed, usable = settings.get(name), [each.decode() for each in known]
+        if listed.startswith(("+", "-", "^")):  # not evaluated by `ssh`
+            return listed
+        chosen = [each for each in listed.split(",") if each in usable]
+        if listed and not chosen:
+            raise UnreadableSshConfig(f"etcdpilot supports none of the {name} {listed}")
+        return sorted(chosen, key=lambda each: each not in first) or f"^{','.join(first)}"
 
-async def said_in_config(login: SshLogin) -> asyncssh.config.SSHConfig:
-    """The settings of ~/.ssh/config for this host, without reading keys."""
-    port = login.port if login.port not in (0, SSH_PORT) else ()
-    user = {"username": login.user} if login.user else {}
-    options = await asyncssh.SSHClientConnectionOptions.construct(
-        None,
-        config=configs(),
-        host=login.host,
-        port=port,
-        client_keys=None,
-        agent_path=None,
-        **user,
-    )
-    config: asyncssh.config.SSHConfig = options.config
-    return config
-
-
-def known_files(config: asyncssh.config.SSHConfig) -> list[Path]:
-    """The known_hosts files. New keys are written to the first. `none` in ~/.ssh/config is ignored,
-    because any host would then be accepted."""
-    users, systems = config.get("UserKnownHostsFile"), config.get("GlobalKnownHostsFile")
-    users = users if isinstance(users, list) and users else [DEFAULT_FILE]
-    systems = systems if isinstance(systems, list) else [SYSTEM_FILE]
-    return [Path(str(path)).expanduser() for path in (*users, *systems)]
+    # A certificate of the host is of no use without its CA, and would hide its key.
+    kinds = [*(get_certificate_algs() if trust.has_authority else ()), *get_public_key_algs()]
+    compressions = ["zlib@openssh.com", "zlib"] if settings.is_on("compression") else []
+    chosen = {
+        "encryption_algs": allowed("ciphers", get_encryption_algs(), QUICK_CIPHERS),
+        "kex_algs": allowed("kexalgorithms", get_kex_algs()),
+        "mac_algs": allowed("macs", get_mac_algs()),
+        "compression_algs": [*compressions, "none"],
+    }
+    if settings.get("hostkeyalgorithms"):
+        chosen["server_host_key_algs"] = allowed("hostkeyalgorithms", kinds, trust.algorithms)
+    return {name: value for name, value in chosen.items() if value != "^"}

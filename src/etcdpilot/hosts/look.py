@@ -1,8 +1,7 @@
 """The script that collects all facts about a host in one round trip, and the parser of its output.
 
 It prints pairs of a word and a value, each ended by a NUL, and at the end the output of `sha256sum
--z`. Values that can contain a NUL are in base64. It needs sh, coreutils and systemctl, and uses
-`ip` if it exists.
+-z`. Values that can contain a NUL are in base64. It uses `ip` if that exists.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from collections import defaultdict
 from etcdpilot.hosts.data import data_seen
 from etcdpilot.hosts.interface import STACK, HostFacts, HostQuery
 from etcdpilot.hosts.inventory import CONFIGURATION, DESCRIBE, FIND, POD_PROCESS, PROPERTIES
+from etcdpilot.hosts.needs import NEEDS
 from etcdpilot.hosts.processes import started
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.spec.files import FileObservation
@@ -36,7 +36,9 @@ case $1 in /*) manifest=$1 ;; esac
 unit=$1.service backup=$1-backup.service etcd=$2 data=$3 ports=$4 texts=$5 log=$6 peers=$7 marker=$8
 wal=${9:-$data/member/wal}
 shift 9
-
+"""
+        + NEEDS
+        + r"""
 read -r uptime _ </proc/uptime
 say clock "$(date +%s.%N)" uptime "$uptime" machine "$(uname -m)" system "$(uname -s)" cores "$(nproc)"
 read -r _ memory _ </proc/meminfo
@@ -223,6 +225,8 @@ def machine(facts: FactLists) -> Machine:
         free_bytes=free * size,
         filesystem=facts["filesystem"][0] if facts["filesystem"] else "",
         boot=facts["boot"][0] if facts["boot"] else "",
+        lacks=tuple(map(printable, facts["lacks"])),
+        read_only=printable(facts["read-only"][0]) if facts["read-only"] else "",
     )
 
 

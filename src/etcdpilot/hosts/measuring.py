@@ -13,10 +13,12 @@ import re
 from collections.abc import Sequence
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.reports.host_checks import Firewall, FirewallKind
+from etcdpilot.model.state.locks import printable
 
 SECONDS = 60.0
 
-# $1 data directory, $2 addresses to measure the way to, $3 names to look up.
+# $1 data directory, $2 addresses to measure the way to, $3 names to look up, $4 its own address.
 MEASURE = r"""
 say() { printf '%s\0' "$@"; }
 data=$1 addresses=$2 names=$3
@@ -36,12 +38,34 @@ if dd if=/dev/zero of="$file" bs=8k count=100 conv=excl,fsync 2>/dev/null; then
     done
 fi
 for name in $names; do
+    command -v getent >/dev/null || break
     getent ahosts "$name" >/dev/null || say unresolved "$name"
 done
+if command -v firewall-cmd >/dev/null && firewall-cmd --state >/dev/null 2>&1; then
+    device='' zone=''
+    [ -z "$4" ] || device=$(ip -o addr show to "$4" 2>/dev/null | sed -n '1s/^[0-9]*: *\([^ @]*\).*/\1/p')
+    [ -z "$device" ] || zone=$(firewall-cmd --get-zone-of-interface="$device" 2>/dev/null) || zone=''
+    say firewall firewalld zone "$zone"
+elif command -v ufw >/dev/null && ufw status 2>/dev/null | grep -q '^Status: active'; then
+    say firewall ufw
+fi
 for address in $addresses; do
     command -v ping >/dev/null || break
     say ping "$address $(ping -n -q -c 20 -i 0.05 -W 1 "$address" 2>&1)"
 done
+exit 0
+"""
+
+# Accepts connections on these ports until its input ends, if systemd's tool for that exists.
+LISTEN = r"""
+listeners=''
+for port; do
+    timeout 60 systemd-socket-activate --accept --listen="$port" /bin/true </dev/null >/dev/null 2>&1 &
+    listeners="$listeners $!"
+done
+cat >/dev/null
+kill $listeners 2>/dev/null
+wait
 exit 0
 """
 
@@ -57,10 +81,13 @@ class Measured:
     writes: tuple[float, ...]
     unresolved: tuple[str, ...]
     ways: tuple[tuple[str, float | None, float | None], ...]
+    firewall: Firewall | None = None
 
 
-def arguments(data: str, addresses: Sequence[str], names: Sequence[str]) -> tuple[str, str, str]:
-    return data, " ".join(addresses), " ".join(names)
+def arguments(
+    data: str, addresses: Sequence[str], names: Sequence[str], own: str = ""
+) -> tuple[str, ...]:
+    return data, " ".join(addresses), " ".join(names), own
 
 
 def measured(printed: bytes) -> Measured:
@@ -70,10 +97,13 @@ def measured(printed: bytes) -> Measured:
     writes = [
         float(found[1]) for word, text in pairs if word == "write" and (found := TOOK.search(text))
     ]
+    said = dict(pairs)
+    kind = next((each for each in FirewallKind if each.value == said.get("firewall")), None)
     return Measured(
         tuple(writes),
         tuple(text for word, text in pairs if word == "unresolved"),
         tuple(way(text) for word, text in pairs if word == "ping"),
+        Firewall(kind, printable(said.get("zone", ""))) if kind else None,
     )
 
 

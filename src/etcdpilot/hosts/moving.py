@@ -3,6 +3,7 @@ data is copied, and the original is renamed."""
 
 from __future__ import annotations
 
+from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.write import GO_TO, MAKE_USER
 
 # $1 the old directory, $2 the new one. Fails if the new one is on another disk that is too small.
@@ -29,6 +30,7 @@ done
 MOVE_DATA = (
     MAKE_USER
     + GO_TO
+    + LABEL
     + r"""
 set -eu
 old=$1/member new=$2/member aside=$1/member.$3
@@ -60,6 +62,7 @@ else
     give_away "$2" "$4"
     mv -T -- member.copied member
 fi
+relabel -R .
 sync -- "$1" "$2"
 """
 )

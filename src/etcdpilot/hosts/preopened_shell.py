@@ -14,9 +14,15 @@ import asyncssh
 
 from etcdpilot.hosts.quoting import command, line
 
+# On both outputs, after all that the login shell and sudo print, such as an `echo` in .bashrc.
+BEGIN = b"\0etcdpilot\0"
 # Reads the script as one line, with `$n` instead of newlines. `read` stops at its end, so that the
-# rest is the input of the script.
-WAIT_FOR_IT = "n='\n'; IFS= read -r line && eval \"$line\""
+# rest is the input of the script. The login shell parses this text, and may be csh or fish. So it
+# has no newline, no `!` and no double backslash.
+WAIT_FOR_IT = (
+    r'printf "\0etcdpilot\0"; printf "\0etcdpilot\0" >&2; n=$(printf "\n."); n=${n%.}; '
+    'IFS= read -r line && eval "$line"'
+)
 WAITING_SHELL = command(WAIT_FOR_IT, become_root=True)
 
 Process = asyncssh.SSHClientProcess[bytes]
@@ -71,7 +77,7 @@ async def waiting_shell(connection: asyncssh.SSHClientConnection) -> Process:
     # (Nagle's algorithm). Without an immediate acknowledgement, this takes 43 ms.
     asyncio.get_running_loop().call_soon(acknowledge_at_once, connection)
     try:
-        return await connection.create_process(WAITING_SHELL, encoding=None)
+        return await connection.create_process(WAITING_SHELL, encoding=None, request_pty=False)
     except (AssertionError, AttributeError) as error:
         # asyncssh raises these if the connection has just ended.
         if not connection.is_closed():

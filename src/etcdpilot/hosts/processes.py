@@ -8,7 +8,7 @@ and etcdpilot would later run their program.
 from __future__ import annotations
 
 import os
-import shlex
+import re
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -135,6 +135,16 @@ def started_at(pid: int) -> float:
         return 0.0
 
 
+def words_of(command: str) -> list[str]:
+    """`ps` joins the arguments with spaces, and quotes none. Those of a member are flags and
+    absolute paths, so any other space is part of a value, as in `/Users/me/My Project`."""
+    words: list[str] = []
+    for part in re.split(r" (?=/|--[a-z])", command):
+        is_flag_and_value = part.startswith("--") and "=" not in part.partition(" ")[0]
+        words += part.split(" ", 1) if is_flag_and_value else [part]
+    return words
+
+
 def _from_ps() -> Iterator[Process]:
     trusted = trusted_users()
     listing = subprocess.run(
@@ -144,9 +154,6 @@ def _from_ps() -> Iterator[Process]:
         user, pid, command = (*line.split(maxsplit=2), "", "", "")[:3]
         if not user.isdecimal() or int(user) not in trusted:
             continue
-        try:
-            words = shlex.split(command)
-        except ValueError:
-            words = command.split()
+        words = words_of(command)
         if pid.isdigit() and words:
             yield Process(int(pid), words[0], tuple(words[1:]), ())

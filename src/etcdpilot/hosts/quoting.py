@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 # su, sudo and sshd set different paths.
-PREAMBLE = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n"
+PREAMBLE = "export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; "
 
 # `sudo -n` fails at once if it needs a password.
 AS_ROOT = '[ "$(id -u)" = 0 ] && exec /bin/sh -c "$@"; exec sudo -n /bin/sh -c "$@"'

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from etcdpilot.hosts.data import mark_beside
 from etcdpilot.hosts.interface import Restoration
+from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.write import GO_TO, MAKE_USER
 
 PREPARE_SECONDS = 3600.0  # for 8 GB, after the snapshot was sent
@@ -47,15 +48,17 @@ PREPARE = (
     + rf"""
 set -eu
 umask 077
-data=$1 mark=$2 size=$3 programs=$4 user=$5
+data=$1 mark=$2 size=$3 programs=$4 wanted=$4 user=$5
 shift 5
 beside=$(beside "$data")
 [ ! -e "$beside/ready/mark" ] || [ "$(cat -- "$beside/ready/mark")" != "$mark" ] || exit 0
+# A member that was never restarted may still run from the former place.
+[ -d "$programs" ] || programs=${{programs%/libexec/etcdpilot/*}}/lib/etcdpilot/${{programs##*/}}
 tool=
 for each in {" ".join(PROGRAMS)}; do
     [ -z "$tool" ] && [ -x "$programs/$each" ] && tool=$each
 done
-[ -n "$tool" ] || {{ echo "there is neither etcdutl nor etcdctl in $programs" >&2; exit 1; }}
+[ -n "$tool" ] || {{ echo "there is neither etcdutl nor etcdctl in $wanted" >&2; exit 1; }}
 go_into_own "$programs"
 [ -O "$tool" ] || {{ echo "root does not run $programs/$tool, because it belongs to another user" >&2; exit 1; }}
 exec 8<"$tool" # kept open: etcd's user may own a directory above, and could replace the program
@@ -94,6 +97,7 @@ trap - EXIT
 # $1 the data directory, $2 the mark, $3 the user.
 PLACE = (
     BESIDE
+    + LABEL
     + r"""
 set -eu
 umask 077
@@ -106,6 +110,7 @@ beside=$(beside "$data")
 [ -d "$data" ] || (umask 022 && mkdir -p -- "$(dirname -- "$data")" && mkdir -m 0700 -- "$data")
 give_away "$data" "$user"
 mv -T -- ready/member "$data/member"
+relabel -R "$data"
 sync -f -- "$data"
 rm -rf -- "$beside"
 """

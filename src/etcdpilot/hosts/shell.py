@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
@@ -12,7 +13,13 @@ import asyncssh
 from etcdpilot.hosts.connection_errors import REACHING, unreachable
 from etcdpilot.hosts.lock import CHECK, LOST, NO_CHECK, HostLock
 from etcdpilot.hosts.login import SshLogin, log_in
-from etcdpilot.hosts.preopened_shell import PreopenedShell, Process, script_line, waiting_shell
+from etcdpilot.hosts.preopened_shell import (
+    BEGIN,
+    PreopenedShell,
+    Process,
+    script_line,
+    waiting_shell,
+)
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, LockLost
 from etcdpilot.model.state.locks import printable
@@ -104,18 +111,23 @@ class Shell:
             process = await self._begin(script, *arguments)
             try:
                 process.stdin.write_eof()
-                while piece := await asyncio.wait_for(process.stdout.read(PIECE), PATIENCE):
+                greeting, piece = await read_greeting(process.stdout)
+                while piece or (
+                    piece := await asyncio.wait_for(process.stdout.read(PIECE), PATIENCE)
+                ):
                     try:
                         await asyncio.to_thread(into, piece)
                     except OSError as error:
                         raise not_written_here(doing, error) from error
+                    piece = b""
                 output = await asyncio.wait_for(process.stderr.read(), PATIENCE)
                 await asyncio.wait_for(process.wait_closed(), PATIENCE)
             finally:
                 process.close()
-        if absent and process.exit_status == absent:
+        printed = Printed(greeting, output, process.exit_status, "")
+        if absent and printed.has_begun and printed.status == absent:
             return False
-        self._judge(doing, Printed(b"", output, process.exit_status, ""))
+        self._judge(doing, printed)
         return True
 
     @asynccontextmanager
@@ -180,16 +192,18 @@ class Shell:
     def _judge(self, doing: str, printed: Printed) -> None:
         if printed.status is None:
             raise self._lost(doing, printed.ended)
+        if not printed.has_begun:
+            output = (printed.out + printed.err).decode(errors="replace").strip()
+            raise self._failed(doing, *why_not_begun(output, self.login.user))
         if printed.status == LOST and self.lock is not None:
             raise lock_lost_on(self.name, printed.err.decode(errors="replace").strip())
         if printed.status:
             output = printed.err.decode(errors="replace").strip()
-            why, remedy = explained(output, self.login.user)
             raise self._failed(
                 doing,
-                why
+                quoted(output)
                 or f"The command on the host failed with exit code {printed.status} and printed no message.",
-                remedy,
+                "Correct the cause on the host, then run the same etcdpilot command again.",
             )
 
     def _lost(self, doing: str, why: str) -> HostFailed:
@@ -220,10 +234,26 @@ def not_written_here(doing: str, error: OSError) -> HostFailed:
 
 
 class Printed:
-    """The result of a script. `status` is None if it did not end by itself."""
+    """The result of a script. `status` is None if it did not end by itself. The outputs are those
+    of the login only if the script has not begun."""
 
     def __init__(self, out: bytes, err: bytes, status: int | None, ended: str) -> None:
-        self.out, self.err, self.status, self.ended = out, err, status, ended
+        self.has_begun = BEGIN in out
+        self.out, self.err = (each.split(BEGIN, 1)[-1] for each in (out, err))
+        self.status, self.ended = status, ended
+
+
+async def read_greeting(reader: asyncssh.SSHReader[bytes]) -> tuple[bytes, bytes]:
+    """The output up to the beginning of the script, and what was read of the rest."""
+    found = b""
+    while BEGIN not in found and len(found) < PIECE:
+        if not (piece := await asyncio.wait_for(reader.read(PIECE), PATIENCE)):
+            break
+        found += piece
+    greeting, begin, rest = found.partition(BEGIN)
+    if not begin and len(found) >= PIECE:
+        raise OSError(f"the login shell printed more than {PIECE >> 20} MiB")
+    return greeting + begin, rest
 
 
 async def converse(process: Process, stdin: Iterable[bytes], patience: float) -> Printed:
@@ -290,12 +320,34 @@ def lock_lost_on(name: str, owner: str) -> LockLost:
     )
 
 
-def explained(output: str, user: str) -> tuple[str, Advice]:
-    """Why a script failed, from its output, and what to do. Lines of the host are marked, so that
-    they do not look like advice of etcdpilot."""
-    last = "\n".join(f"> {line}" for line in output.splitlines()[-6:])
+def quoted(output: str) -> str:
+    """Lines of the host are marked, so that they do not look like advice of etcdpilot."""
+    return "\n".join(f"> {line}" for line in output.splitlines()[-6:])
+
+
+# What sudo and sudo-rs print if they want a password, or do not know the user.
+SUDO_REFUSES = re.compile(
+    r"sudo(-rs)?: (a password is required|a terminal is required|interactive authentication is required)"
+    r"|is not in the sudoers file|is not allowed to execute|I'm afraid I can't do that",
+    re.IGNORECASE,
+)
+
+
+def why_not_begun(output: str, user: str) -> tuple[str, Advice]:
+    """Why the login did not lead to a shell of root, from its output, and what to do."""
     who = user or "The user that logs in"
-    if "sudo: a password is required" in output or "sudo: a terminal is required" in output:
+    if "must have a tty to run sudo" in output:
+        return (
+            "sudo on the host works only with a terminal (requiretty).",
+            Remedy(
+                "Log in as root. Or allow it, as root on the host:",
+                Command.shell(
+                    "echo {} > /etc/sudoers.d/etcdpilot-tty",
+                    f"Defaults:{user or 'USER'} !requiretty",
+                ),
+            ),
+        )
+    if SUDO_REFUSES.search(output):
         return (
             f"{who} may not become root without a password.",
             Remedy(
@@ -311,4 +363,7 @@ def explained(output: str, user: str) -> tuple[str, Advice]:
             f"{who} is not root, and the host has no sudo.",
             "Install sudo there, or log in as root.",
         )
-    return last, "Correct the cause on the host, then run the same etcdpilot command again."
+    return (
+        f"The login ended before it ran a command.\n{quoted(output)}".strip(),
+        "Log in as a user who has a shell and may run any command.",
+    )

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import tarfile
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 import asyncssh
@@ -39,9 +38,15 @@ STOP = r"""
 systemctl -q $1 -- "$2" || [ "$(systemctl show --value -p LoadState -- "$2")" = not-found ]
 """
 
-# $1 the unit. Waits until the old process has ended, not until the new one is ready. While that
+# $1 the unit, $2 the folder of the links to its binaries.
+START = install.RELOCATE + 'relocate "$2"; exec systemctl start --no-block -- "$1"'
+
+# As START. Waits until the old process has ended, not until the new one is ready. While that
 # process exists, systemd is asked only five times a second: each question costs 10 ms of CPU time.
-RESTART = r"""
+RESTART = (
+    install.RELOCATE
+    + r"""
+relocate "$2"
 before=$(systemctl show --value -p MainPID -- "$1") || exit
 systemctl restart --no-block -- "$1" || exit
 turns=0
@@ -54,6 +59,7 @@ while [ "${before:-0}" != 0 ] && [ "$turns" -lt 5000 ]; do
 done
 exit 0
 """
+)
 
 # $1 the process of an etcd. After an interruption, the number may belong to another process.
 END = (
@@ -218,12 +224,13 @@ class SshHost:
     async def enable(self, unit: str) -> None:
         await self.shell.run(f"enabling {unit}", ENABLE, full_name(unit))
 
-    async def start(self, unit: str) -> None:
-        start = 'exec systemctl start --no-block -- "$1"'
-        await self.shell.run(f"starting {unit}", start, full_name(unit))
+    async def start(self, unit: str, links: str = "") -> None:
+        await self.shell.run(f"starting {unit}", START, full_name(unit), links)
 
-    async def restart(self, unit: str) -> None:
-        await self.shell.run(f"restarting {unit}", RESTART, full_name(unit), patience=STOP_SECONDS)
+    async def restart(self, unit: str, links: str = "") -> None:
+        await self.shell.run(
+            f"restarting {unit}", RESTART, full_name(unit), links, patience=STOP_SECONDS
+        )
 
     async def stop(self, unit: str) -> None:
         if is_manifest(unit):
@@ -278,14 +285,13 @@ class SshHost:
             raise FileNotFoundError(path)
 
     async def copy_data(self, path: str, into: Path, wal: str = "") -> None:
-        unpacking = copying.Unpacking(into)
         try:
-            with writing(into):
+            with writing(into), closing(copying.Unpacking(into)) as unpacking:
                 await self.shell.pour(
-                    "copying its data", copying.COPY, path, wal, into=unpacking.feed
+                    "copying its data", copying.COPY, unpacking.mark, path, wal, into=unpacking.feed
                 )
-                await asyncio.to_thread(unpacking.end)
-        except (OSError, tarfile.TarError) as error:
+                unpacking.end()
+        except OSError as error:
             raise self._failed("its data could not be copied", f"{error}.") from error
 
     async def prepare_data(self, restoration: Restoration) -> None:

@@ -36,7 +36,7 @@ for pid in $(etcd_processes); do
     exe=$(readlink "/proc/$pid/exe") || continue
     read -r life <"/proc/$pid/stat" || continue
     service=$(sed -n 's|.*/\([^/]*\.service\).*|\1|p' "/proc/$pid/cgroup" | head -n 1)
-    [ -n "$service" ] && [ "$(systemctl show --value -p MainPID -- "$service")" = "$pid" ] || service=''
+    [ -n "$service" ] && [ "$(systemctl show -p MainPID -- "$service")" = "MainPID=$pid" ] || service=''
     container=''
     [ "/proc/$pid/root" -ef / ] || container=yes
     say clock "$clock" uptime "$uptime" pid "$pid" exe "$exe" life "${life##*) }" \

@@ -1,13 +1,11 @@
-"""Writes files on a host: one tar stream with temporary names, synced, then all renamed."""
+"""Writes files on a host: one stream with temporary names, synced, then all renamed."""
 
 from __future__ import annotations
 
-import io
 import posixpath
-import tarfile
-import time
 from collections.abc import Iterator, Sequence
 
+from etcdpilot.hosts.labels import LABEL
 from etcdpilot.model.spec.files import FileToWrite
 
 UNITS = "/etc/systemd/system"
@@ -18,7 +16,11 @@ MAKE_USER = r"""
 make_user() {
     [ -n "$1" ] && ! id -u -- "$1" >/dev/null 2>&1 || return 0
     case $1 in *[!A-Za-z0-9_-]*) echo "$1 is not a valid name for a system user" >&2; return 1 ;; esac
-    systemd-sysusers --inline "u $1 - \"etcd\" /"
+    if command -v systemd-sysusers >/dev/null; then
+        systemd-sysusers --inline "u $1 - \"etcd\" /"
+    else
+        useradd --system --user-group --no-create-home --home-dir / --shell /sbin/nologin --comment etcd -- "$1"
+    fi
 }
 """
 
@@ -66,17 +68,18 @@ give_away() { (go_to "$1" && chmod 0700 . && chown -- "$2:" .); }
 # Also changes the owner if a previous run was interrupted before that, or if it is an empty disk.
 MAKE_DATA_DIRECTORY = (
     GO_TO
+    + LABEL
     + r"""
 make_data_directory() {
     [ -d "$1" ] || (umask 022 && mkdir -p -- "$(dirname -- "$1")" && mkdir -m 0700 -- "$1")
-    [ -e "$1/member" ] || give_away "$1" "$2"
+    [ -e "$1/member" ] || { give_away "$1" "$2" && relabel "$1"; }
 }
 """
 )
 
 # $1 the service's user, $2 its data directory, $3 the unit among the files, $4 the number of
-# folders; then the folders; then owner, path and temporary path of every file. tar creates files
-# with their final mode, owned by root.
+# folders; then the folders; then owner, path and temporary path of every file. The input has a
+# line for each file, with its mode and its content: other users can see arguments.
 WRITE = (
     MAKE_USER
     + MAKE_DATA_DIRECTORY
@@ -93,7 +96,6 @@ make_folders() {
         shift
         count=$((count - 1))
         make_folder "$1"
-        (go_to "$1")
     done
 }
 sync_folders() {
@@ -108,23 +110,24 @@ sync_folders() {
     shift "$rest"
     sync -- "$@"
 }
-# A stream that ends between two files looks complete to tar, so files of an interrupted run must not be left.
-drop_leftovers() {
-    shift "$folders"
-    while [ "$#" -gt 0 ]; do
-        [ ! -e "$3" ] || rm -f -- "$3"
-        shift 3
-    done
-}
 # Changes to the folder of the file $1, unless the previous file was in it too.
 go_beside() { [ "$entered" = "${1%/*}/" ] || { go_to "${1%/*}" && entered=${1%/*}/; }; }
+# $1 the owner. Changes only the open file, because the folder's owner could put a link in its place.
+fill() {
+    [ -f /proc/self/fd/4 ] && chmod "${line%% *}" /proc/self/fd/4 && printf %b "${line#* }" >&4 || return
+    [ "$1" = root ] || chown -- "$1:" /proc/self/fd/4
+}
 # One `sync` for all files, because starting processes takes most of the time.
-make_ready() {
+receive() {
+    set -C
     shift "$folders"
     words=$#
     while [ "$words" -gt 0 ]; do
-        # Otherwise, the new owner could have led the file to a directory of root before.
-        [ "$1" = root ] || { go_beside "$3" && chown -h -- "$1:" "./${3##*/}"; } || exit
+        IFS= read -r line || { echo "$2 was not received completely" >&2; exit 1; }
+        go_beside "$3" || exit
+        name=./${3##*/}
+        if [ -e "$name" ] || [ -L "$name" ]; then rm -f -- "$name"; fi # of an interrupted run
+        fill "$1" 4>"$name" || { echo "$2 could not be written" >&2; exit 1; }
         beside=$3
         shift 3
         set -- "$@" "$beside"
@@ -137,6 +140,7 @@ take_place() {
     shift "$folders"
     while [ "$#" -gt 0 ]; do
         go_beside "$2" && mv -fT -- "./${3##*/}" "./${2##*/}" || exit
+        relabel . "./${2##*/}"
         shift 3
     done
 }
@@ -158,9 +162,7 @@ is_own() {
 make_user "$user"
 [ -z "$data" ] || make_data_directory "$data" "$user"
 make_folders "$folders" "$@"
-drop_leftovers "$@"
-tar -x -p -m --no-same-owner -f - -C / # -m: use the time of this host, to compare it with that of processes
-(make_ready "$@")
+(receive "$@")
 require_lock
 if [ -n "$unit" ]; then
     # A unit with this name from a package may be running, with its own data.
@@ -225,18 +227,15 @@ def beside(path: str) -> str:
     return f"{folder}/.{name}{SUFFIX}"
 
 
+# For `printf %b`: all bytes but printable ASCII and the backslash are in octal.
+ESCAPED = tuple(
+    bytes([byte]) if 32 <= byte < 127 and byte != ord("\\") else b"\\0%03o" % byte
+    for byte in range(256)
+)
+
+
 def stream(files: Sequence[FileToWrite]) -> Iterator[bytes]:
-    """A tar archive of all files under their temporary names."""
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as archive:
-        for file in files:
-            archive.addfile(
-                header(beside(file.path), file.mode, len(file.data)), io.BytesIO(file.data)
-            )
-    yield buffer.getvalue()
-
-
-def header(path: str, mode: int, size: int) -> tarfile.TarInfo:
-    made = tarfile.TarInfo(path.lstrip("/"))
-    made.mode, made.size, made.mtime = mode, size, int(time.time())
-    return made
+    """The input of WRITE."""
+    yield b"".join(
+        b"%o %b\n" % (file.mode, b"".join(ESCAPED[byte] for byte in file.data)) for file in files
+    )

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
-from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.cluster import LIBRARIES, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
@@ -86,7 +86,8 @@ class SystemdServices(HostPlatform):
         return executable_of(host).rpartition("/")[2].startswith("etcd")
 
     def outdated_binary(self, host: HostObservation) -> str:
-        if not executable_of(host).endswith(f"/lib/etcdpilot/etcd-{self.wanted.version}/etcd"):
+        places = tuple(f"/{each}/etcd-{self.wanted.version}/etcd" for each in LIBRARIES)
+        if not executable_of(host).endswith(places):
             # Another one was installed, for example by an interrupted run.
             return f"it still runs {executable_of(host)}"
         if isinstance(host.binary, Unknown):

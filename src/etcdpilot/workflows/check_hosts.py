@@ -1,17 +1,22 @@
 """Measures the machines that are to run a cluster, or run one already. Changes nothing but a small
-file next to the data directory, which it deletes again."""
+file next to the data directory, which it deletes again. A host without a member listens on etcd's
+ports for a moment."""
 
 from __future__ import annotations
 
 import asyncio
 import time
+from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.machines import host_findings
 from etcdpilot.hosts import measuring
+from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.reports.host_checks import HostCheck, HostReport, Link
+from etcdpilot.model.reports.host_checks import HERE, HostCheck, HostReport, Link
 from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.planning.checks.systems import unfit_system_refusals
+from etcdpilot.workflows import open_ports
 from etcdpilot.workflows.bootstrap import settle_bootstrap
 from etcdpilot.workflows.looking import look_at_whole_cluster
 from etcdpilot.workflows.operations import planned
@@ -20,9 +25,9 @@ if TYPE_CHECKING:
     from etcdpilot.hosts.ssh import SshHost
     from etcdpilot.model.reports.hardware import Load
     from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+    from etcdpilot.model.state.observation import Observation
     from etcdpilot.workflows.opening import ClusterContext
 
-CONNECT_SECONDS = 3.0
 TRIES = 5  # a connection takes one round trip; the quickest of a few is the closest to it
 
 
@@ -44,19 +49,44 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
             clock,
             found.writes,
             found.unresolved,
+            found.firewall,
+            MemberUrl.parse(member.advertise_peer_urls[0]).port,
         )
         for member, found, clock in zip(members, measured, ahead, strict=True)
     )
-    pairs = [
-        (source, target, found)
-        for source, found in zip(members, measured, strict=True)
-        for target in context.wanted.members
-        if target is not source and context.wanted.abilities.has_separate_machines
-    ]
-    links = tuple(await asyncio.gather(*(link(*pair, context) for pair in pairs)))
+    links = await all_links(list(zip(members, measured, strict=True)), inputs.observed, context)
     quota = max(member.quota or DEFAULT_QUOTA for member in context.wanted.members)
-    findings = host_findings(hosts, links, plan.refusals, load, quota)
-    return HostReport(load, hosts, links, findings)
+    # The plan refuses only hosts that it would change.
+    unfit = unfit_system_refusals(inputs, context.wanted.names)
+    refusals = {each.what: each for each in (*plan.refusals, *unfit)}
+    findings = host_findings(hosts, links, tuple(refusals.values()), load, quota)
+    between = tuple(each for each in links if each.source != HERE)
+    return HostReport(load, hosts, between, findings, tuple(x for x in links if x.source == HERE))
+
+
+async def all_links(
+    measured: list[tuple[MemberSpec, measuring.Measured]],
+    observed: Observation,
+    context: ClusterContext,
+) -> tuple[Link, ...]:
+    """Between the hosts, and from this machine to those that it does not reach through SSH."""
+    if not context.wanted.abilities.has_separate_machines:
+        return ()
+    async with AsyncExitStack() as listeners:
+
+        async def accepted_by(member: MemberSpec) -> frozenset[open_ports.Place]:
+            ssh, seen = await context.hosts.ssh(member.name), observed.reachable[member.name]
+            return await listeners.enter_async_context(open_ports.answering(member, seen, ssh))
+
+        accepting = frozenset().union(*await gather_all(*(accepted_by(x) for x, _ in measured)))
+        between = (
+            link(source, target, found, accepting, context)
+            for source, found in measured
+            for target in context.wanted.members
+            if target is not source
+        )
+        direct = (member for member, _ in measured if member.name not in context.hosts.tunnels)
+        return tuple(await gather_all(*between, *(link_from_here(x, accepting) for x in direct)))
 
 
 def address_of(member: MemberSpec) -> str:
@@ -72,7 +102,9 @@ def names_in(wanted: ClusterSpec) -> list[str]:
 
 async def measure(member: MemberSpec, context: ClusterContext) -> measuring.Measured:
     others = [address_of(each) for each in context.wanted.members if each is not member]
-    arguments = measuring.arguments(member.paths.data, others, names_in(context.wanted))
+    arguments = measuring.arguments(
+        member.paths.data, others, names_in(context.wanted), address_of(member)
+    )
     if context.wanted.abilities.lives_in_its_folder:
         process = await asyncio.create_subprocess_exec(
             "sh", "-c", measuring.MEASURE, "sh", *arguments, stdout=asyncio.subprocess.PIPE
@@ -104,25 +136,28 @@ async def clock_ahead(member: MemberSpec, context: ClusterContext) -> float:
 
 
 async def link(
-    source: MemberSpec, target: MemberSpec, found: measuring.Measured, context: ClusterContext
+    source: MemberSpec,
+    target: MemberSpec,
+    found: measuring.Measured,
+    accepting: frozenset[open_ports.Place],
+    context: ClusterContext,
 ) -> Link:
     """From one host to the ports of a member on another."""
     address = address_of(target)
     round_trip, loss = next((way[1:] for way in found.ways if way[0] == address), (None, None))
     ssh = await context.hosts.ssh(source.name)
-    ports = [
-        MemberUrl.parse(urls[0]).port
-        for urls in (target.advertise_peer_urls, target.advertise_client_urls)
-    ]
-    blocked = []
-    for port in dict.fromkeys(ports):
-        why = await ssh.why_it_does_not_reach(address, port, CONNECT_SECONDS)
-        # Without a member, the host itself refuses the connection: it can be reached.
-        if why and "refused" not in why.lower():
-            blocked.append((port, why))
-    if round_trip is None and not blocked:
-        round_trip = await estimated_round_trip(ssh, address, ports[0])
-    return Link(source.name, target.name, address, round_trip, loss, tuple(blocked))
+    ports = await open_ports.probed(ssh.why_it_does_not_reach, target, accepting)
+    if round_trip is None and not ports.blocked and ports.is_checked:
+        port = MemberUrl.parse(target.advertise_peer_urls[0]).port
+        round_trip = await estimated_round_trip(ssh, address, port)
+    return Link(
+        source.name, target.name, address, round_trip, loss, ports.blocked, ports.is_checked
+    )
+
+
+async def link_from_here(target: MemberSpec, accepting: frozenset[open_ports.Place]) -> Link:
+    ports = await open_ports.probed(open_ports.from_here, target, accepting)
+    return Link(HERE, target.name, address_of(target), blocked=ports.blocked)
 
 
 async def estimated_round_trip(ssh: SshHost, address: str, port: int) -> float:
@@ -132,7 +167,7 @@ async def estimated_round_trip(ssh: SshHost, address: str, port: int) -> float:
         times = []
         for _ in range(TRIES):
             began = time.perf_counter()
-            await ssh.why_it_does_not_reach(host, port, CONNECT_SECONDS)
+            await ssh.why_it_does_not_reach(host, port, open_ports.CONNECT_SECONDS)
             times.append(time.perf_counter() - began)
         return min(times)
 

@@ -213,11 +213,11 @@ class MemoryHost:
             if unit.endswith(".timer"):
                 machine.files[timer_link(unit)] = File(b"")
 
-    async def start(self, unit):
+    async def start(self, unit, links=""):
         async with self.changing("starting etcd"):
             self.world.start(self.loaded(unit))
 
-    async def restart(self, unit):
+    async def restart(self, unit, links=""):
         async with self.changing("restarting etcd", stops=True):
             service, before = self.loaded(unit), self.world.leaders
             self.world.stop(service)

@@ -32,8 +32,8 @@ def hosts(call: Invocation, load: str) -> None:
     """Check whether hosts are good enough for etcd.
 
     Measures processors, memory, disks, clocks and the network between all hosts of the cluster
-    file, and compares them with what etcd recommends. Takes a few seconds. Exits with 1 if a
-    member could not work there.
+    file, and compares them with what etcd recommends. Names missing programs and closed ports.
+    Takes a few seconds. Exits with 1 if a member could not work there.
     """
     from etcdpilot.model.reports.hardware import Load
     from etcdpilot.workflows.check_hosts import check_hosts
@@ -106,6 +106,7 @@ def as_json(report: HostReport) -> str:
         return {
             "name": host.name,
             **machine,
+            "firewall": host.firewall.kind.value if host.firewall else None,
             "clock_ahead_seconds": host.clock_ahead,
             "synced_write_seconds": times,
         }
@@ -115,6 +116,7 @@ def as_json(report: HostReport) -> str:
             "load": report.load.value,
             "hosts": [measured(host) for host in report.hosts],
             "links": [asdict(link) for link in report.links],
+            "from_here": [asdict(link) for link in report.from_here],
             "findings": [finding_document(each) for each in report.findings],
         }
     )

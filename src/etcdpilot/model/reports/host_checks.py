@@ -4,11 +4,27 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.hardware import Load
 from etcdpilot.model.state.observation import Machine
+
+HERE = "this machine"
+
+
+class FirewallKind(Enum):
+    FIREWALLD = "firewalld"
+    UFW = "ufw"
+
+
+@dataclass(frozen=True, slots=True)
+class Firewall:
+    """One that is active on a host. `zone`: of the member's interface; empty for the default."""
+
+    kind: FirewallKind
+    zone: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +38,7 @@ class Link:
     round_trip: float | None = None  # seconds, on average
     loss: float | None = None  # share of packets without an answer
     blocked: tuple[tuple[int, str], ...] = ()
+    ports_checked: bool = True  # False: the sshd of `source` forwards no connections
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +51,8 @@ class HostCheck:
     clock_ahead: float  # seconds, compared with this machine
     writes: tuple[float, ...] = ()
     unresolved: tuple[str, ...] = ()  # names of members that it finds no address for
+    firewall: Firewall | None = None
+    peer_port: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +61,7 @@ class HostReport:
     hosts: tuple[HostCheck, ...]
     links: tuple[Link, ...]
     findings: tuple[Finding, ...] = ()
+    from_here: tuple[Link, ...] = ()  # without the members that are reached through SSH
 
     @property
     def is_bad(self) -> bool:

@@ -146,6 +146,11 @@ class Dns:
 Bootstrap = Static | Discovery | Dns
 
 
+# Where etcd's binaries are installed, and where earlier releases of etcdpilot did that. SELinux
+# labels all below `lib` as libraries, even a `bin` there, and confines a service that runs one.
+LIBRARIES = ("libexec/etcdpilot", "lib/etcdpilot")
+
+
 @dataclass(frozen=True, slots=True)
 class Paths:
     """Absolute paths on a host. `tls`: the directory of the certificates."""
@@ -165,8 +170,16 @@ class Paths:
 
     @property
     def library(self) -> str:
-        """The directory with all installed releases: `<bin>/../lib/etcdpilot`."""
-        return f"{self.bin.rsplit('/', 1)[0]}/lib/etcdpilot"
+        """The directory with all installed releases: `<bin>/../libexec/etcdpilot`."""
+        return self.libraries[0]
+
+    @property
+    def libraries(self) -> tuple[str, ...]:
+        """With the former one, from which a member runs until its next restart."""
+        return tuple(f"{self.bin.rsplit('/', 1)[0]}/{each}" for each in LIBRARIES)
+
+    def is_in_library(self, path: str) -> bool:
+        return path.startswith(tuple(f"{each}/" for each in self.libraries))
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,6 +41,8 @@ class Machine:
     free_bytes: int  # on the file system of the data directory
     boot: str = ""  # changes with each boot; the same in all containers of one machine
     filesystem: str = ""  # its kind, as `stat -f` calls it: ext2/ext3, xfs, nfs, …
+    lacks: tuple[str, ...] = ()  # programs that are needed to change a member there
+    read_only: str = ""  # a directory into which etcd would have to be installed
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,6 +39,7 @@ from etcdpilot.planning.checks.proof import (
     quorum_refusals,
     stopped_majority_refusals,
 )
+from etcdpilot.planning.checks.systems import NEEDING, system_refusals
 from etcdpilot.planning.checks.versions import processor_refusals
 
 Steps = tuple[Step, ...]
@@ -57,6 +58,7 @@ CheckName = Literal[
     "expiry",
     "clocks",
     "disk space",
+    "systems",
     "quorum",
 ]
 # The checks that a planner leaves out, each with the reason why its plan is safe without it.
@@ -85,6 +87,7 @@ CHECKS = (
     GeneralCheck(
         "cluster ID", Trait.NEEDS_MAJORITY | Trait.ONLY_REQUESTS, foreign_cluster_refusals
     ),
+    GeneralCheck("systems", NEEDING, system_refusals),
     GeneralCheck("learners", Trait.NEEDS_MAJORITY, learner_support_refusals),
     GeneralCheck("processors", Trait.INSTALLS | Trait.RESTARTS, processor_refusals),
     GeneralCheck("static pods", Trait.INSTALLS | Trait.RESTARTS, static_pod_refusals),

@@ -1,0 +1,68 @@
+"""What the operating system of a host must have, so that a member can be installed there."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.observation import Machine
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import InstallBinaries, Step
+
+# That of RHEL 8. The unit needs its `SystemCallFilter=@system-service`. Older distributions also
+# have a coreutils without `sha256sum -z`, so that the files of their hosts cannot be compared.
+OLDEST_SYSTEMD = 239
+PACKAGES = {"namei": "util-linux", "useradd": "shadow-utils (or passwd)"}
+NEEDING = Trait.INSTALLS | Trait.STARTS | Trait.RESTARTS
+
+
+def system_refusals(inputs: PlanningInput, steps: Collection[Step]) -> Iterator[Refusal]:
+    changed = {name for step in steps if step.traits & NEEDING for name in step.hosts}
+    installs = {name for step in steps if isinstance(step, InstallBinaries) for name in step.hosts}
+    yield from unfit_system_refusals(inputs, changed)
+    for place, names in grouped(inputs, installs, lambda machine: machine.read_only):
+        yield Refusal(
+            f"etcd cannot be installed on {listed(names)}: {place} is read-only.",
+            "The links to etcd's binaries are in `paths.bin`, and the binaries in `libexec` beside it.",
+            "Choose a directory that root can write to. On Flatcar, write `bin: /opt/bin` below hosts.paths in "
+            "the cluster file.",
+            members=names,
+        )
+
+
+def unfit_system_refusals(inputs: PlanningInput, members: Collection[str]) -> Iterator[Refusal]:
+    def too_old(machine: Machine) -> str:
+        return str(machine.systemd) if 0 < machine.systemd < OLDEST_SYSTEMD else ""
+
+    for version, names in grouped(inputs, members, too_old):
+        yield Refusal(
+            f"The systemd of {listed(names)} is too old: it is {version}, and etcdpilot needs {OLDEST_SYSTEMD}.",
+            "CentOS 7, RHEL 7, Amazon Linux 2 and Ubuntu 18.04 have such an old one.",
+            Remedy(
+                "Use hosts with RHEL 8, Amazon Linux 2023, Debian 10, Ubuntu 20.04, SLES 15 SP3 or newer. If etcd "
+                "already runs on the old ones, save its data, and restore it on the new ones:",
+                Command("backup save --host HOST", selects=False),
+            ),
+            members=names,
+        )
+    for lacking, names in grouped(inputs, members, lambda machine: " ".join(machine.lacks)):
+        packages = dict.fromkeys(PACKAGES.get(each, "coreutils") for each in lacking.split())
+        yield Refusal(
+            f"Programs are missing on {listed(names)}: {listed(tuple(lacking.split()))}.",
+            "etcdpilot needs them to install and change a member.",
+            f"Install {listed(tuple(packages))} there, and run this again.",
+            members=names,
+        )
+
+
+def grouped(
+    inputs: PlanningInput, members: Collection[str], flaw_of: Callable[[Machine], str]
+) -> Iterable[tuple[str, tuple[str, ...]]]:
+    """Each flaw, with those of the members whose machines have it."""
+    found: dict[str, tuple[str, ...]] = {}
+    for name, host in inputs.observed.reachable.items():
+        if name in members and (flaw := flaw_of(host.machine)):
+            found[flaw] = (*found.get(flaw, ()), name)
+    return found.items()
