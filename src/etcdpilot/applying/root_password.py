@@ -84,7 +84,8 @@ async def set_through_stand_in(name: str, password: str, context: StepContext) -
     stand_in, credentials = with_own_ca(process, context.wanted.version, context.clock.now())
     endpoint = replace(context.connection.endpoints[name], secure=True, name=NAME)
     seconds = context.wanted.abilities.start_seconds + await time_for_data(context, name)
-    async with driver.standing_in(stand_in):
+    async with driver.standing_in(stand_in) as host:
+        endpoint = replace(endpoint, host=host or endpoint.host)
         deadline = context.clock.monotonic() + seconds
         while True:
             connection = ClusterConnection({name: endpoint}, credentials)

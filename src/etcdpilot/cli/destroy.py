@@ -84,7 +84,7 @@ def destroy(
         return
     if call.wants_json:
         data = [asdict(each) for each in destroyed.data]
-        state = str(destroyed.state) if destroyed.state else None
+        state = destroyed.secret or (str(destroyed.state) if destroyed.state else None)
         click.echo(documents.line({"cluster": destroyed.cluster, "state": state, "data": data}))
     else:
         say(Remedy(kept_text(destroyed), schedule_text(destroyed)))
@@ -155,7 +155,22 @@ def confirm(context: ClusterContext, meant: str | None) -> None:
     confirm_name(context, meant, question=question, refused=refused)
 
 
+def kept_in_kubernetes(destroyed: Destroyed) -> Advice:
+    data = sorted(destroyed.data, key=lambda kept: kept.member)
+    return Remedy(
+        f"{destroyed.cluster} is stopped. All its volumes were kept, and so were the Secrets of clients:",
+        *(f"  data of {each.member}: {each.path}" for each in data),
+        f"  CA keys and journal: {destroyed.secret}",
+        f"  backups: {destroyed.state}" if destroyed.state else "",
+        Remedy("To bring the cluster back:", *destroyed.way_back, Command("apply"))
+        if destroyed.known
+        else "",
+    )
+
+
 def kept_text(destroyed: Destroyed) -> Advice:
+    if destroyed.secret:
+        return kept_in_kubernetes(destroyed)
     if not destroyed.known:
         return "\n".join([f"The hosts are free of {destroyed.cluster}.", *kept_data(destroyed)])
     free = "" if destroyed.contained else ", and its hosts are free"

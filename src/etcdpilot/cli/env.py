@@ -26,7 +26,7 @@ from etcdpilot.workflows.client_settings import (
     with_login,
     with_server_name,
 )
-from etcdpilot.workflows.etcdctl import access, reached_through_ssh
+from etcdpilot.workflows.etcdctl import access, is_out_of_reach
 from etcdpilot.workflows.selected import SelectedCluster
 
 
@@ -59,10 +59,16 @@ def env(call: Invocation, consumer: str | None, kubernetes: str | None) -> None:
     click.echo(
         "# etcdctl refuses flags that repeat these variables, such as --endpoints with ETCDCTL_ENDPOINTS."
     )
-    if reached_through_ssh(chosen):
+    if is_out_of_reach(chosen):
+        where = (
+            "Some members are behind a jump host, or have names that this machine cannot resolve."
+        )
+        where = (
+            "The members have names that only pods can resolve." if chosen.wanted.pods else where
+        )
         say(
-            "# Some members are behind a jump host, or have names that this machine cannot resolve. etcdctl alone\n"
-            "# may not reach them. Use this instead: " + Command("ctl -- …")
+            f"# {where} etcdctl alone\n# may not reach them. Use this instead: "
+            + Command("ctl -- …")
         )
     version = chosen.wanted.version
     for name, value in environment_for(access(chosen), use_v2=False).items():

@@ -17,6 +17,7 @@ from etcdpilot.model.spec.pods import (
     NOBODY,
     OFFICIAL_IMAGE,
     QUANTITY,
+    USUAL_TOOLS,
     PodsSpec,
     Toleration,
     numbered_members,
@@ -155,7 +156,8 @@ class PodsSection(Section):
         OFFICIAL_IMAGE,
     )
     tools_image: Annotated[str, AfterValidator(any_image)] | None = optional(
-        "Image of etcdpilot, for the temporary pods of restores and recoveries. Members do not use it."
+        "Any image with sh, cat and sleep, with which a recovery reads volumes. Members do not use it.",
+        USUAL_TOOLS,
     )
     pull_policy: Literal["IfNotPresent", "Always", "Never"] | None = optional(
         "With Always, no member can start while the registry is down.", "IfNotPresent"

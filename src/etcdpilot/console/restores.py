@@ -86,7 +86,8 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     if restore is not None:
         lines += [f"! {clean(each)}" for each in restore.source.accepted_loss]
     if restore is not None and restore.kept:
-        lines.append("The data from before was kept on the hosts:")
+        where = "in these volumes" if wanted.pods else "on the hosts"
+        lines.append(f"The data from before was kept {where}:")
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
     if wanted.abilities.follows_manager and restore is not None:
         programs = kubernetes_text(wanted, restore)

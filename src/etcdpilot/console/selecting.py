@@ -17,7 +17,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.interfaces import with_addresses
+from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.state.directory import state_root
 from etcdpilot.state.records import ADDRESSES, IDENTITY
 from etcdpilot.workflows.selected import SelectedCluster
@@ -58,9 +58,10 @@ def select_cluster(
     if state is None:
         refuse_copy(path, wanted, root)
     keep_owner(root)
-    return SelectedCluster(
-        path, with_addresses(wanted, state_of(wanted, root).read(ADDRESSES)), root, warnings
-    )
+    records = state_of(wanted, root)
+    if unread(wanted):
+        wanted = with_addresses(wanted, records.read(ADDRESSES))
+    return SelectedCluster(path, wanted, root, warnings)
 
 
 def select_file(file: Path, state: Path | None) -> None:

@@ -91,9 +91,9 @@ class Driver(ABC):
         """Remove what etcdpilot has installed for it, but not its data. Can be repeated."""
 
     @abstractmethod
-    def standing_in(self, stand_in: StandIn) -> AbstractAsyncContextManager[None]:
-        """Stop it, and run this etcd with its data for the time of the block. Afterwards the
-        member is started again, but not waited for."""
+    def standing_in(self, stand_in: StandIn) -> AbstractAsyncContextManager[str | None]:
+        """Stop it, and run this etcd with its data for the time of the block. Yields its host, if
+        that is not the member's. Afterwards the member is started again, but not waited for."""
 
     # Its data.
 

@@ -9,8 +9,8 @@ import json
 import posixpath
 import re
 import time
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, suppress
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -18,6 +18,7 @@ from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.host_facts import is_read_again
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.pod_claims import Claim, Claims, claims_in
+from etcdpilot.drivers.pod_data import PodData
 from etcdpilot.drivers.pod_images import require_image
 from etcdpilot.drivers.pod_objects import SETTINGS_ANNOTATION, MemberObjects, data_of, has_labels
 from etcdpilot.drivers.pod_services import SharedObjects
@@ -55,7 +56,7 @@ from etcdpilot.model.spec.pods import (
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.restoring import RestoreSource
+from etcdpilot.model.state.restoring import DEFAULT_QUOTA, RestoreSource
 from etcdpilot.rendering import pods
 
 PAUSE_SECONDS = 0.2
@@ -86,6 +87,10 @@ class KubernetesDriver(Driver):
         return Claims(self.api, self.wanted, self.member)
 
     @property
+    def data(self) -> PodData:
+        return PodData(self.api, self.wanted, self.member, self._require_lock)
+
+    @property
     def shared(self) -> SharedObjects:
         return SharedObjects(self.api, self.wanted)
 
@@ -107,11 +112,14 @@ class KubernetesDriver(Driver):
     async def objects_to_change(self) -> MemberObjects:
         """Call this before every change: it also confirms the lock."""
         found = await self.objects()
-        if self.hosts.before_change is not None:
-            await self.hosts.before_change()
+        await self._require_lock()
         if found.stranger:
             raise HostFailed(self.name, f"{found.stranger} does not belong to {self.wanted.name}.")
         return found
+
+    async def _require_lock(self) -> None:
+        if self.hosts.before_change is not None:
+            await self.hosts.before_change()
 
     # Observing.
 
@@ -286,6 +294,7 @@ class KubernetesDriver(Driver):
         pod = found.pod
         if pod and found.is_wanted_up and pod_facts.runs(pod) and not pod_facts.is_ending(pod):
             return
+        await self.data.helpers.remove_all()
         found = await self._write_stateful_set(found)
         has_failed = pod_facts.last_ending(pod) or pod_facts.obstacle_of(pod)
         if pod is not None and not pod_facts.runs(pod) and (found.is_outdated or has_failed):
@@ -400,14 +409,23 @@ class KubernetesDriver(Driver):
     async def remove(self, files: tuple[str, ...]) -> None:
         """The ConfigMap goes last, because it has the marker."""
         found = await self.objects_to_change()
+        await self.data.helpers.remove_all(wait=False)
         await self.api.delete(STATEFUL_SET, self.namespace, self.own_name)
         await self.shared.after_removal()
         if found.secret is not None:
             await self.api.delete(SECRET, self.namespace, found.secret["metadata"]["name"])
         await self.api.delete(CONFIG_MAP, self.namespace, self.own_name)
 
-    def standing_in(self, stand_in: StandIn) -> AbstractAsyncContextManager[None]:
-        raise self._no_shell()
+    @asynccontextmanager
+    async def standing_in(self, stand_in: StandIn) -> AsyncIterator[str]:
+        if (pod := await self.data.own_pod()) is None:
+            raise HostFailed(self.name, f"The pod of {self.name} has just ended.")
+        await self.stop()
+        try:
+            async with self.data.standing_in(stand_in, pod) as host:
+                yield host
+        finally:
+            await self.start()
 
     # Its data.
 
@@ -417,19 +435,20 @@ class KubernetesDriver(Driver):
         return kept and f"pvc/{kept}"
 
     async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
-        raise self._no_shell()
+        await self.data.restore(source, flags, mark)
 
     async def activate_data(self, mark: str) -> None:
-        raise self._no_shell()
+        await self.data.activate(mark)
 
     async def copy_data(self, into: Path) -> None:
-        raise self._no_shell()
+        await self.data.copy(into)
 
     async def data_size(self) -> int:
-        raise self._no_shell()
+        """Nothing can measure it in the pod, so this is the most that it can be."""
+        return self.member.quota or DEFAULT_QUOTA
 
     async def v2_data(self) -> Known[str] | Absent | Unknown:
-        raise self._no_shell()
+        return await self.data.v2_data()
 
     # Its place in the network. Without the ability `has_shell`, no plan probes it.
 

@@ -72,6 +72,10 @@ class StandIn:
     key: bytes = field(repr=False)
 
     @property
+    def files(self) -> dict[str, bytes]:
+        return {CA: self.ca, CERTIFICATE: self.certificate, KEY: self.key}
+
+    @property
     def command(self) -> tuple[str, ...]:
         """For `env`. Without its variable, etcd does not start on some processors."""
         process = self.process
@@ -90,8 +94,7 @@ def arguments(unit: str, stand_in: StandIn) -> tuple[str, ...]:
 async def running_here(name: str, stand_in: StandIn) -> AsyncIterator[None]:
     """The member must have been stopped."""
     with tempfile.TemporaryDirectory(prefix="etcdpilot-stand-in.") as place:
-        files = {CA: stand_in.ca, CERTIFICATE: stand_in.certificate, KEY: stand_in.key}
-        for file, content in files.items():
+        for file, content in stand_in.files.items():
             Path(place, file).write_bytes(content)
         command = (word.replace(f"={PLACE}/", f"={place}/") for word in stand_in.command)
         script = await asyncio.create_subprocess_exec(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Coroutine, Mapping
 from dataclasses import field
 from typing import Any, TypeVar
@@ -34,6 +35,12 @@ class NamedObject:
 
     def __str__(self) -> str:
         return f"the {self.kind.name} {self.namespace}/{self.name}"
+
+    def copying_to(self, name: str) -> Command:
+        renamed = json.dumps({"metadata": {"name": name}})
+        showing = self.kubectl.plus("patch {} {}", self.kind.name.lower(), self.name)
+        printing = showing.plus("--dry-run=client -o json -p {}", renamed)
+        return printing.plus("| {} create -f -", self.kubectl.words)
 
     def get(self) -> KubeObject | None:
         return self._wait_for(self.api.get(self.kind, self.namespace, self.name))

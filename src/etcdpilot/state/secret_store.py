@@ -100,14 +100,16 @@ class RecordSecret:
     def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
         self._change(name, change, is_note=True)
 
-    def retire(self, suffix: str) -> NamedObject:
-        """Rename the Secret, with the lock. Returns where the records are now."""
+    def retire(self, suffix: str, changes: Mapping[str, bytes | None]) -> NamedObject:
+        """Rename the Secret, with the lock. Only the renamed one has the `changes`."""
         kept = replace(self.secret, name=f"{self.secret.name}-{suffix}")
         with self._changing:
             self._fetch()
             self._require_ours()
             if self._found is not None:
-                kept.put(kept.get(), secret_of(self._contents), {FORMAT: VERSION})
+                changed = {**self._contents, **changes}
+                contents = {name: each for name, each in changed.items() if each is not None}
+                kept.put(kept.get(), secret_of(contents), {FORMAT: VERSION})
                 self.secret.delete(self._found)
             self._keep(None)
         return kept

@@ -189,7 +189,8 @@ async def restore_as_test(
     etcd: str | None = None,
     members: int = 1,
 ) -> Drilled:
-    """Restore a snapshot into a temporary cluster on this machine, and compare all keys.
+    """Restore a snapshot into a temporary cluster on this machine, and compare all keys. For
+    members in pods, it is a pod, unless `etcd` or more `members` are asked for.
 
     `cluster`: the one that the snapshot belongs to, with its state directory, if that is known.
     """
@@ -198,11 +199,15 @@ async def restore_as_test(
     from etcdpilot.workflows import recovering
 
     wanted, root = cluster or (None, None)
+    terms = Terms((), manifest, without_checksum=True)
+    if wanted is not None and wanted.pods is not None and not etcd and members == 1:
+        from etcdpilot.workflows.pod_drill import drill_in_pod
+
+        return await drill_in_pod(wanted, snapshot, name, terms)
     binary = etcd or await etcd_of(wanted)
     options = LocalClusterOptions(
         TEMPORARY, members, binary, None, "127.0.0.1", "loopback", tls=True
     )
-    terms = Terms((), manifest, without_checksum=True)
     return await recovering.drill(snapshot, name, terms, folder_for(root), options)
 
 

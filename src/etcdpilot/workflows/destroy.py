@@ -28,7 +28,7 @@ from etcdpilot.planning.converge.destroying import destroy_plan
 from etcdpilot.rendering.schedule import on_members
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER, KEPT_DATA, SCHEDULES, KeptData
+from etcdpilot.state.records import FORMER, KEPT_DATA, OPERATIONS, SCHEDULES, KeptData
 from etcdpilot.state.schedules import is_installed, timer_name, upkeep_timer
 from etcdpilot.state.store import RecordDirectory
 from etcdpilot.state.upkeep import only_run
@@ -63,6 +63,8 @@ class Destroyed:
     snapshots: str = ""  # the directory on the hosts with those that members took, if any
     timers: tuple[tuple[str, str], ...] = ()  # left on this machine: unit, and its command
     cron_line: str = ""
+    secret: str = ""  # that has the records now, if they were in one
+    way_back: tuple[Command, ...] = ()  # what gives that Secret and the volumes their places again
 
 
 @dataclass
@@ -143,6 +145,8 @@ async def destroy(
     )
     outcome = await execute(path, root, change, dialog)
     require_all_reached(destruction.not_reached, only_host)
+    if StateFolder(root).places.is_shared:
+        return leave_namespace(outcome.wanted, root, known) if known or outcome.steps else None
     kept = StateFolder(root).read(KEPT_DATA) if root.exists() else ()
     name, place = outcome.wanted.name, None
     if not existed and not StateFolder(root).authorities():  # only the records of this run
@@ -153,10 +157,44 @@ async def destroy(
         place = archive(root, name, SystemClock().now())
     contained, still_installed = destruction.contained, destruction.still_installed
     snapshots = "" if contained else on_members(outcome.wanted).directory
-    units = ((timer_name(name), "backup schedule"), (upkeep_timer(name), "upkeep install"))
-    timers = tuple((unit, command) for unit, command in units if is_installed(unit))
+    timers = timers_of(name)
     return Destroyed(
         name, known, root, place, contained, kept, still_installed, snapshots, timers, cron_line
+    )
+
+
+def timers_of(cluster: str) -> tuple[tuple[str, str], ...]:
+    units = ((timer_name(cluster), "backup schedule"), (upkeep_timer(cluster), "upkeep install"))
+    return tuple((unit, command) for unit, command in units if is_installed(unit))
+
+
+def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:
+    """Rename the Secret with the records. The local folder goes first, if it has backups: a new
+    cluster of this name would prune them."""
+    from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
+    from etcdpilot.state.secret_store import RecordSecret
+
+    now, state, place = SystemClock().now(), StateFolder(root), None
+    assert isinstance(state.store, RecordSecret)
+    assert wanted.pods is not None
+    with locked(state, "destroy", now) as held:
+        data, cron_line = held.read(KEPT_DATA), held.read(SCHEDULES).cron_line
+        if state.backups.exists():
+            place = root.parent / ARCHIVE / f"{wanted.name}-{now:%Y%m%dT%H%M%SZ}"
+            RecordDirectory(place).make()
+            state.backups.rename(place / state.backups.name)
+        rest = tuple(each for each in held.operations() if each.kind is not OperationKind.DESTROY)
+        forgotten = {KEPT_DATA.name: None, OPERATIONS.name: OPERATIONS.content_of(rest)}
+        secret = state.store.retire(f"destroyed-{now:%Y%m%d-%H%M%S}", forgotten)
+    claims = sorted(each.path for each in data)
+    current = f"{DATA_LABEL}={ClaimState.CURRENT.value}"
+    labelling = [wanted.pods.kubectl("label {} {} --overwrite", claims, current)] if claims else []
+    return replace(
+        Destroyed(wanted.name, known, root, place, False, data),
+        timers=timers_of(wanted.name),
+        cron_line=cron_line,
+        secret=str(secret),
+        way_back=(secret.copying_to(state.store.secret.name), *labelling),
     )
 
 

@@ -118,7 +118,12 @@ def client_environment(
     return {name: value for name, value in found.items() if name != "ETCDCTL_API"}
 
 
-def reached_through_ssh(chosen: SelectedCluster) -> bool:
+def is_out_of_reach(chosen: SelectedCluster) -> bool:
+    """Whether etcdctl needs a tunnel or a forwarded port to some member."""
+    if chosen.wanted.pods is not None:
+        from etcdpilot.hosts.cluster_hosts import kube_of
+
+        return not kube_of(chosen.wanted.pods).inside
     if not chosen.wanted.abilities.uses_ssh:
         return False
     from etcdpilot.hosts.cluster_hosts import needs_tunnels
@@ -145,11 +150,11 @@ async def run_through_hosts(
         if takes_one_endpoint(argv[1:]):
             members = (context.wanted.member(await choose_source(context.connection)),)
         urls = [
-            tunnelled_url(url, context.hosts.tunnels.get(member.name))
+            tunnelled_url(url, context.hosts.tunnels.get(member.name) or forwarded_port(url))
             for member in members
             for url in first_client_url(member)
         ]
-        if context.hosts.tunnels:
+        if context.hosts.tunnels or context.wanted.pods:
             require_loopback_named(chosen)
         state = chosen.state.absolute() if chosen.wanted.encrypted else None
         settings = leave_to_user(
@@ -170,6 +175,14 @@ def first_client_url(member: MemberSpec) -> tuple[str, ...]:
     return member.advertise_client_urls[:1]
 
 
+def forwarded_port(url: str) -> int | None:
+    from etcdpilot.etcd.dialing import near
+    from etcdpilot.etcd.endpoints import Endpoint
+
+    there = Endpoint.parse(url)
+    return here.port if (here := near(there)) != there else None
+
+
 def tunnelled_url(url: str, port: int | None) -> str:
     """The URL of a member, or of the port on this machine that is tunnelled to it."""
     return f"{url.partition('://')[0]}://127.0.0.1:{port}" if port else url
@@ -181,7 +194,7 @@ def require_loopback_named(chosen: SelectedCluster) -> None:
     tls = chosen.wanted.tls
     if chosen.wanted.encrypted and not tls.loopback_names and "127.0.0.1" not in tls.extra_names:
         raise Refused(
-            "etcdctl cannot reach these members through SSH with their present certificates.",
+            "etcdctl cannot reach these members from here with their present certificates.",
             why="It would connect to them by 127.0.0.1, which their certificates do not name.",
             remedy=f"Use {mention('kv')} instead, or run etcdctl on one of the hosts.",
         )
@@ -204,7 +217,7 @@ def run_etcdctl(chosen: SelectedCluster, arguments: Sequence[str]) -> NoReturn:
         require_v2(chosen.wanted, asyncio.run(v2_store(chosen)))
     variables = own_environment()
     sys.stdout.flush()
-    if reached_through_ssh(chosen):
+    if is_out_of_reach(chosen):
         import asyncio
 
         sys.exit(

@@ -18,6 +18,7 @@ DATA_LABEL = f"{GROUP}/data"  # of a claim: a `ClaimState`
 COMPONENT_LABEL = "app.kubernetes.io/component"
 
 OFFICIAL_IMAGE = "gcr.io/etcd-development/etcd"
+USUAL_TOOLS = "busybox:stable"
 CONTAINER, BINARIES = "etcd", "/usr/local/bin"
 CLIENT_PORT, PEER_PORT, METRICS_PORT = 2379, 2380, 2381
 VOLUME_PATH = "/var/lib/etcd"
@@ -67,7 +68,7 @@ class PodsSpec:
     context: str = ""
     kubeconfig: str = ""
     image: str = OFFICIAL_IMAGE
-    tools_image: str = ""  # of etcdpilot, for temporary pods
+    tools_image: str = ""  # with a shell, for temporary pods that read volumes
     pull_policy: str = "IfNotPresent"
     pull_secrets: tuple[str, ...] = ()
     requests: Pairs = ()

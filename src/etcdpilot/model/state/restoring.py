@@ -207,3 +207,14 @@ def restore_flags(
     if not restore.source.has_checksum:
         flags.append("--skip-hash-check=true")
     return tuple(flags)
+
+
+def identity_in_flags(flags: tuple[str, ...]) -> tuple[str, str]:
+    """The IDs of the cluster and of the member that `restore_flags` lead to."""
+    given = dict(flag.removeprefix("--").split("=", 1) for flag in flags)
+    pairs = [each.split("=", 1) for each in given["initial-cluster"].split(",")]
+    members = tuple(
+        Restored(name, tuple(url for own, url in pairs if own == name)) for name in dict(pairs)
+    )
+    cluster, ids = identity_of(members, given["initial-cluster-token"])
+    return cluster, dict(ids)[given["name"]]

@@ -1,0 +1,132 @@
+"""Starts and removes the temporary pods of one member."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+
+from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.kube.interface import POD, ExecOutcome, KubeApi, KubeObject
+from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.pods import CONTAINER, object_name, peer_service
+from etcdpilot.rendering.helper_pods import helper_pod, helper_selector, secret_of_pod
+from etcdpilot.rendering.pods import Document, pods_of
+
+START_SECONDS = 300.0  # for a new node, a new volume and a download
+END_SECONDS = 90.0
+LOOK_SECONDS = 0.25
+NO_IMAGE = frozenset({"ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"})
+HOPELESS = NO_IMAGE | {"CreateContainerConfigError"}
+AGAIN = "Correct that, then run the same command again. It continues where it stopped."
+
+
+@dataclass(frozen=True)
+class HelperPods:
+    api: KubeApi
+    wanted: ClusterSpec
+    member: MemberSpec
+
+    @property
+    def namespace(self) -> str:
+        return pods_of(self.wanted).namespace
+
+    def new_name(self, job: str) -> str:
+        """So none has to wait until an earlier one is gone."""
+        own = object_name(self.wanted.name, plain_name(self.member.name))
+        return f"{own.replace('_', '-')}-{job}-{secrets.token_hex(2)}"
+
+    def host_of(self, pod: KubeObject) -> str:
+        """It has no name in DNS. From outside, such a name is forwarded to it all the same."""
+        name = f"{pod['metadata']['name']}.{peer_service(self.wanted.name)}.{self.namespace}.svc"
+        return pod["status"]["podIP"] if self.api.inside else name
+
+    @asynccontextmanager
+    async def running(
+        self,
+        name: str,
+        parts: tuple[Document, Document],
+        *,
+        image_advice: Advice = "",
+        files: Mapping[str, bytes] | None = None,
+    ) -> AsyncIterator[KubeObject]:
+        """Yields the pod once its container runs. `parts`: that container, and more of its spec.
+        `files` go into a Secret of the same name, which Kubernetes deletes with the pod."""
+        await self.remove_all(wait=False)
+        try:
+            pod = await self.api.create(helper_pod(self.wanted, self.member, name, *parts))
+            if files:
+                await self.api.create(secret_of_pod(self.wanted, pod, files))
+            yield await self._started(name, image_advice)
+        finally:
+            with suppress(KubeFailed):  # the next command removes it
+                await self.api.delete(POD, self.namespace, name)
+
+    async def remove_all(self, *, wait: bool = True) -> None:
+        """Also those that a killed command has left: they keep the volume on their node. One on a
+        node that does not answer is not waited for to the end."""
+        selector = helper_selector(self.wanted.name, self.member.name)
+        deadline = asyncio.get_running_loop().time() + END_SECONDS
+        while found := await self.api.list(POD, self.namespace, labels=selector):
+            for pod in found:
+                if "deletionTimestamp" not in pod["metadata"]:
+                    await self.api.delete(POD, self.namespace, pod["metadata"]["name"])
+            if not wait or asyncio.get_running_loop().time() > deadline:
+                return
+            await asyncio.sleep(LOOK_SECONDS)
+
+    async def run(
+        self,
+        pod: str,
+        command: Sequence[str],
+        doing: str,
+        stdout: Callable[[bytes], Awaitable[None]] | None = None,
+    ) -> ExecOutcome:
+        """Raises HostFailed unless it succeeds."""
+        done = await self.api.exec(self.namespace, pod, command, container=CONTAINER, stdout=stdout)
+        if done.code:
+            last = done.stderr.decode(errors="replace").strip().splitlines()[-1:]
+            raise self.failed(doing, "".join(last) or f"It ended with the code {done.code}.")
+        return done
+
+    def failed(self, doing: str, why: str, remedy: Advice = "") -> HostFailed:
+        name = self.member.name
+        what = f"A temporary pod of {name} failed while {doing}."
+        return HostFailed(name, what, why=why, remedy=Remedy(remedy, AGAIN))
+
+    async def _started(self, name: str, image_advice: Advice) -> KubeObject:
+        deadline = asyncio.get_running_loop().time() + START_SECONDS
+        while True:
+            pod = await self.api.get(POD, self.namespace, name)
+            if pod is None or "deletionTimestamp" in pod["metadata"]:
+                raise self.failed("starting", f"Somebody has deleted {name}.")
+            if "running" in container_state(pod):
+                return pod
+            reason, why = obstacle_of(pod)
+            has_ended = pod["status"].get("phase") in ("Failed", "Succeeded")
+            if has_ended or reason in HOPELESS or asyncio.get_running_loop().time() > deadline:
+                events = pods_of(self.wanted).kubectl("events --for pod/{}", name)
+                is_image = reason in NO_IMAGE or reason == "StartError"
+                advice = (image_advice if is_image else "") or Remedy("Its events:", events)
+                raise self.failed("starting", why, advice)
+            await asyncio.sleep(LOOK_SECONDS)
+
+
+def container_state(pod: KubeObject) -> KubeObject:
+    statuses = pod["status"].get("containerStatuses") or ()
+    return next((each.get("state", {}) for each in statuses if each["name"] == CONTAINER), {})
+
+
+def obstacle_of(pod: KubeObject) -> tuple[str, str]:
+    """The reason as Kubernetes names it, and a sentence."""
+    state, status = container_state(pod), pod["status"]
+    unscheduled = (x for x in status.get("conditions", ()) if x["type"] == "PodScheduled")
+    found = state.get("waiting") or state.get("terminated") or next(unscheduled, status)
+    reason = found.get("reason") or status.get("phase", "")
+    last = (found.get("message") or "").strip().splitlines()[-1:]
+    return reason, ": ".join((reason, *last))

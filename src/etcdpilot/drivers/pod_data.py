@@ -1,0 +1,234 @@
+"""Restores, copies and checks the data of a member in a pod.
+
+A restore fills a new claim while the member still runs with its old one, and needs only etcd's
+image. Nothing in that image can print a file, so a copy needs another one with a shell.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from etcdpilot.drivers import pod_facts
+from etcdpilot.drivers.helper_pods import HelperPods
+from etcdpilot.drivers.pod_claims import (
+    ASIDE_ANNOTATION,
+    DIRECTORY_ANNOTATION,
+    MARK_ANNOTATION,
+    Claim,
+    Claims,
+)
+from etcdpilot.drivers.pod_upload import restore_in_pod
+from etcdpilot.files.permissions import make_directory
+from etcdpilot.files.writing import writing
+from etcdpilot.hosts import v2_store
+from etcdpilot.hosts.copying import KEPT
+from etcdpilot.hosts.restoring import LOG_BYTES, MARGIN
+from etcdpilot.hosts.stand_in import StandIn
+from etcdpilot.kube.interface import CLAIM, POD, KubeApi, KubeObject
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.pods import (
+    BINARIES,
+    CLUSTER_LABEL,
+    CONTAINER,
+    GROUP,
+    MEMBER_LABEL,
+    ClaimState,
+    amount,
+    pod_name,
+)
+from etcdpilot.model.state.restoring import RestoreSource, identity_in_flags
+from etcdpilot.model.units import size
+from etcdpilot.rendering import helper_pods
+from etcdpilot.rendering.pods import pods_of
+
+NODE_ANNOTATION = f"{GROUP}/restored-on"
+STALLED_SECONDS = 120.0
+NEEDS_TOOLS = Remedy(
+    "To read a volume, etcdpilot needs an image with sh, cat and sleep. Name one that your nodes can "
+    "pull, such as a copy of busybox, in hosts.kubernetes.tools-image."
+)
+
+# $1 the data directory. The database comes first, because its changes are in the log before.
+LIST = r"""
+cd -- "$1" || exit
+for file in member/snap/db member/snap/*.snap member/snap/*.snap.db member/wal/*.wal; do
+    [ ! -f "$file" ] || [ -L "$file" ] || echo "$file"
+done
+"""
+COPYING = "copying its data"
+
+
+@dataclass(frozen=True)
+class PodData:
+    """`before_change` confirms the lock."""
+
+    api: KubeApi
+    wanted: ClusterSpec
+    member: MemberSpec
+    before_change: Callable[[], Awaitable[None]]
+
+    @property
+    def namespace(self) -> str:
+        return pods_of(self.wanted).namespace
+
+    @property
+    def claims(self) -> Claims:
+        return Claims(self.api, self.wanted, self.member)
+
+    @property
+    def helpers(self) -> HelperPods:
+        return HelperPods(self.api, self.wanted, self.member)
+
+    async def own_pod(self) -> KubeObject | None:
+        name = pod_name(self.wanted.name, plain_name(self.member.name))
+        return await self.api.get(POD, self.namespace, name)
+
+    # Restoring.
+
+    async def restore(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
+        self._require_room(source)
+        await self.before_change()
+        claim = await self._claim_for(mark)
+        if claim.is_ready:
+            return
+        name, taken = self.helpers.new_name("load"), await self._nodes_of_others(mark)
+        parts = helper_pods.filling(self.wanted, self.member, claim.name, claim.directory, taken)
+        async with self.helpers.running(name, parts) as pod:
+            await self.claims.note(claim, {NODE_ANNOTATION: pod["spec"]["nodeName"]}, claim.state)
+            snapshot, data = Path(source.path), self.member.paths.data
+            await restore_in_pod(self.helpers, name, snapshot, (f"--data-dir={data}", *flags))
+        await self.before_change()
+        await self.claims.note_ready(await self.claims.note_owner(claim, *identity_in_flags(flags)))
+
+    def _require_room(self, source: RestoreSource) -> None:
+        needed, has = source.size + 2 * LOG_BYTES + MARGIN, pods_of(self.wanted).storage_size
+        if amount(has) < needed:
+            raise HostFailed(
+                self.member.name,
+                f"{source.name} does not fit on a new volume of {self.member.name}.",
+                why=f"With its WAL it needs {size(needed)}, and a volume has {has}.",
+                remedy="Raise hosts.kubernetes.storage.size, then run the same command again.",
+            )
+
+    async def _claim_for(self, mark: str) -> Claim:
+        """One that an interrupted attempt has left is used again, with another directory: etcdutl
+        needs an empty one, and nothing in the image can delete files."""
+        found = None
+        for claim in await self.claims.all():
+            if claim.state is not ClaimState.PREPARED or claim.is_going:
+                continue
+            if claim.is_ready and claim.mark == mark:
+                return claim
+            if claim.is_ready or found is not None:
+                await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, ClaimState.ASIDE)
+            else:
+                found = claim
+        if found is None:
+            return await self.claims.create(ClaimState.PREPARED, mark=mark)
+        await self.claims.grow(found, pods_of(self.wanted).storage_size)
+        directory = f"{found.name}-{secrets.token_hex(4)}"
+        notes = {MARK_ANNOTATION: mark, DIRECTORY_ANNOTATION: directory}
+        return await self.claims.note(found, notes, found.state)
+
+    async def _nodes_of_others(self, mark: str) -> list[str]:
+        """Where this restore has put other members. A local volume keeps them there."""
+        others = f"{CLUSTER_LABEL}={self.wanted.name},{MEMBER_LABEL}!={self.member.name}"
+        claims = map(Claim, await self.api.list(CLAIM, self.namespace, labels=others))
+        nodes = (x.noted(NODE_ANNOTATION) for x in claims if x.mark == mark and x.is_ready)
+        return sorted(filter(None, nodes))
+
+    async def activate(self, mark: str) -> None:
+        await self.before_change()
+        claims, name = await self.claims.all(), self.member.name
+        current = Claim.current_of(claims)
+        if current is not None and current.mark == mark:
+            return
+        prepared = (x for x in claims if x.state is ClaimState.PREPARED and x.mark == mark)
+        if (ready := next((x for x in prepared if x.is_ready and not x.is_going), None)) is None:
+            raise HostFailed(
+                name,
+                f"The volume with the restored data of {name} is missing.",
+                remedy="Run the same command again. It restores the data once more.",
+            )
+        if current is not None and current.has_run:
+            raise HostFailed(name, f"{name} still has other data, in pvc/{current.name}.")
+        await self.claims.set_aside("unused")
+        await self.claims.activate(ready)
+
+    # Reading.
+
+    async def copy(self, into: Path) -> None:
+        claim, pod = await self.claims.current(), await self.own_pod()
+        if claim is None or claim.is_going:  # Kubernetes gives such a claim to no new pod
+            name = self.member.name
+            raise HostFailed(name, f"The volume of {name} was deleted, so it cannot be read.")
+        node = pod["spec"].get("nodeName", "") if pod else ""
+        name, data = self.helpers.new_name("copy"), self.member.paths.data
+        parts = helper_pods.reading(self.wanted, claim.name, claim.directory, node)
+        async with self.helpers.running(name, parts, image_advice=NEEDS_TOOLS):
+            try:
+                listing = self.helpers.run(name, ("sh", "-c", LIST, "sh", data), COPYING)
+                files = (await asyncio.wait_for(listing, STALLED_SECONDS)).stdout.split()
+                for file in filter(KEPT.fullmatch, map(os.fsdecode, files)):
+                    await self._fetch(name, f"{data}/{file}", into / file)
+            except TimeoutError:
+                raise self.helpers.failed(COPYING, "It has stalled.") from None
+
+    async def _fetch(self, pod: str, path: str, place: Path) -> None:
+        loop = asyncio.get_running_loop()
+        with writing(place):
+            make_directory(place.parent)
+            place.touch(0o600, exist_ok=False)
+        with place.open("wb", buffering=0) as copy:
+            async with asyncio.timeout(STALLED_SECONDS) as limit:
+
+                async def keep(piece: bytes) -> None:
+                    with writing(place):
+                        while piece:
+                            piece = piece[copy.write(piece) :]
+                    limit.reschedule(loop.time() + STALLED_SECONDS)
+
+                await self.helpers.run(pod, ("cat", path), COPYING, keep)
+
+    async def v2_data(self) -> Known[str] | Absent | Unknown:
+        pod = await self.own_pod()
+        if pod is None or not pod_facts.runs(pod):
+            return Unknown("Its pod does not run.")
+        words = v2_store.arguments(f"{BINARIES}/etcdutl", self.member.paths.data)
+        try:
+            async with asyncio.timeout(v2_store.SECONDS):
+                name = pod["metadata"]["name"]
+                done = await self.api.exec(self.namespace, name, words, container=CONTAINER)
+        except TimeoutError:
+            return Unknown("etcdutl took too long.")
+        if not done.code:
+            return Absent()
+        said = "".join((done.stdout + done.stderr).decode(errors="replace").splitlines()[-1:])
+        if v2_store.FOUND in said:
+            return Known(said.removeprefix("Error: "))
+        return Unknown(f"etcdutl: {said}.")
+
+    # Running another etcd with it.
+
+    @asynccontextmanager
+    async def standing_in(self, other: StandIn, running: KubeObject) -> AsyncIterator[str]:
+        """The member must have been stopped; `running` was its pod. Yields the host of the
+        stand-in. No name leads its peers to it, but they answer on the streams that it opens."""
+        claim, name = await self.claims.current(), self.helpers.new_name("auth")
+        assert claim is not None
+        volume = (claim.name, claim.directory)
+        parts = helper_pods.standing_in(
+            self.wanted, self.member, name, other.options, volume, running
+        )
+        async with self.helpers.running(name, parts, files=other.files) as pod:
+            yield self.helpers.host_of(pod)

@@ -1,0 +1,96 @@
+"""Restores a snapshot in a pod whose image has only etcd's binaries.
+
+Without a shell or tar, nothing there writes its input to a file, and etcdutl cannot read a pipe.
+But a member saves the database that its leader sends. So the pod runs an empty etcd, and gets the
+file as such a database (`rafthttp/http.go`, the same from 3.4 to 3.7). The raft message before it
+is outdated, so that etcd never opens the file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from pathlib import Path
+
+from etcdpilot.drivers.helper_pods import HelperPods
+from etcdpilot.hosts.restoring import PREPARE_SECONDS
+from etcdpilot.kube.interface import PodStream
+from etcdpilot.libs.identifiers import cluster_id, member_id
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.pods import BINARIES, PEER_PORT
+from etcdpilot.rendering.helper_pods import RECEIVER_TOKEN, RECEIVER_URL, SCRATCH
+from etcdpilot.rendering.marker import varint
+
+RECEIVED = f"{SCRATCH}/etcd/member/snap/{1:016x}.snap.db"
+PIECE = 1 << 18
+LISTEN_SECONDS, STALLED_SECONDS, SAVING_SECONDS = 120.0, 60.0, 600.0
+MSG_SNAP = 7
+OWN_ID = member_id((RECEIVER_URL,), RECEIVER_TOKEN)
+
+
+async def restore_in_pod(
+    helpers: HelperPods, pod: str, snapshot: Path, flags: tuple[str, ...]
+) -> None:
+    """`pod` runs a receiver. `flags`: of `snapshot restore`, with the data directory."""
+    release, doing = helpers.wanted.version, "restoring the snapshot"
+    assert release is not None
+    await send(helpers, pod, snapshot, release)
+    tool = "etcdutl" if release.line >= (3, 5) else "etcdctl"
+    try:
+        async with asyncio.timeout(PREPARE_SECONDS):
+            words = (f"{BINARIES}/{tool}", "snapshot", "restore", RECEIVED, *flags)
+            await helpers.run(pod, words, doing)
+    except TimeoutError:
+        raise helpers.failed(doing, f"{tool} has not ended in an hour.") from None
+
+
+async def send(helpers: HelperPods, pod: str, path: Path, release: Version) -> None:
+    """The receiver listens a moment after its container has started."""
+    deadline = asyncio.get_running_loop().time() + LISTEN_SECONDS
+    while True:
+        try:
+            stream = await helpers.api.forward(helpers.namespace, pod, PEER_PORT)
+            try:
+                return await upload(stream, path, release)
+            finally:
+                await stream.close()
+        except OSError as error:
+            is_early = isinstance(error, ConnectionRefusedError)
+            if not is_early or asyncio.get_running_loop().time() > deadline:
+                why = f"{str(error) or 'It has stalled'}."
+                raise helpers.failed("receiving the snapshot", why) from None
+        await asyncio.sleep(0.2)
+
+
+def request_head(size: int, release: Version) -> bytes:
+    """All that comes before the content of the file."""
+    snapshot = bytes((0x12, 4, 0x10, 1, 0x18, 1))  # its metadata: index 1, term 1
+    message = bytes((0x08, MSG_SNAP, 0x10)) + varint(OWN_ID)  # type, to
+    message += bytes((0x18, 1, 0x20, 1, 0x4A, len(snapshot))) + snapshot  # from, term, snapshot
+    body = len(message).to_bytes(8) + message
+    lines = (
+        "POST /raft/snapshot HTTP/1.1",
+        "Host: 127.0.0.1",
+        f"Content-Length: {len(body) + size}",
+        f"X-Etcd-Cluster-ID: {cluster_id((OWN_ID,)):x}",
+        f"X-Server-Version: {release}",
+        "X-Min-Cluster-Version: 3.0.0",
+    )
+    return "".join(f"{line}\r\n" for line in (*lines, "")).encode() + body
+
+
+async def upload(stream: PodStream, path: Path, release: Version) -> None:
+    """To the peer port of the receiver. Raises OSError unless it has saved the whole file."""
+    with path.open("rb") as file:
+        await stream.write(request_head(path.stat().st_size, release))
+        with suppress(ConnectionError):  # its answer says why
+            while piece := await asyncio.to_thread(file.read, PIECE):
+                await asyncio.wait_for(stream.write(piece), STALLED_SECONDS)
+    answer = b""
+    while b"\r\n\r\n" not in answer:
+        if not (more := await asyncio.wait_for(stream.read(), SAVING_SECONDS)):
+            raise ConnectionResetError("The connection ended early")
+        answer += more
+    head, _, said = answer.decode(errors="replace").partition("\r\n\r\n")
+    if not head.startswith("HTTP/1.1 204"):
+        raise OSError(said.strip() or head.splitlines()[0])
