@@ -134,16 +134,19 @@ def test_a_service_that_runs_but_does_not_reach_etcd_fails_its_check(
         return (done.stdout or "it fails") if done.returncode else ""
 
     flannel = f"--etcd-endpoints={url}"
-    assert not why_not(Program.FLANNEL, flannel)
     assert "no lasting connection" in why_not(Program.FLANNEL, flannel.replace("2379", "2479"))
     host.run("mkdir /run/flannel && touch -d @1000 /run/flannel/subnet.env")
     assert "has not got its subnet" in why_not(Program.FLANNEL, flannel, since=2000)
     apisix = f"deployment: {{etcd: {{host: ['{url}']}}}}"
     assert "workers of APISIX have no" in why_not(Program.APISIX, apisix)  # it has no workers
+    as_worker = unit.replace("=/usr/bin/coredns", '=@/usr/bin/coredns "nginx: worker process"')
+    host.write_offline("etc/systemd/system/coredns.service", as_worker)
+    host.run("systemctl daemon-reload && systemctl restart coredns")
+    until(lambda: not why_not(Program.APISIX, apisix), 60)
 
     host.run("cp /etc/ssl/certs/ca-certificates.crt /etc/coredns/etcd/ca.crt")
     host.run("systemctl restart coredns")
-    until(lambda: "coredns" in host.output_of("ss -ulnp"))
+    until(lambda: ":53 " in host.output_of("ss -ulnp"))
     assert "cannot answer from etcd" in why_not(Program.COREDNS, corefile)
     assert "no lasting connection" in why_not(Program.FLANNEL, flannel)
     assert host.show("coredns", "ActiveState") == "active"

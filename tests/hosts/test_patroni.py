@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -35,15 +36,12 @@ exec /usr/bin/systemctl "$@"
 LIFE = "select pg_postmaster_start_time(), pg_is_in_recovery()"
 
 
-@pytest.mark.timeout(900)
-def test_patroni_keeps_its_primary_and_etcd_when_all_members_move(lab: Lab, tmp_path: Path) -> None:
-    """Patroni asks for client certificates, names etcd with `url`, and has a unit whose restart
-    would end PostgreSQL."""
-    lab.clean(6 if LONG else 4)
-    old, new = lab.hosts[:-3], lab.hosts[-3:]
-    primary, replica = nodes = list(lab.hosts[:2])
-    patroni.install(nodes, tmp_path)
-    site = Site(lab, tmp_path / "site").init(*(host.address for host in old))
+def running(lab: Lab, folder: Path, members: Sequence[Host]) -> Site:
+    """A primary and a replica on the first two hosts. Patroni asks for client certificates, names
+    etcd with `url`, and has a unit whose restart would end PostgreSQL."""
+    nodes = list(lab.hosts[:2])
+    patroni.install(nodes, folder)
+    site = Site(lab, folder / "site").init(*(host.address for host in members))
     addresses = ", ".join(node.address for node in nodes)
     listed = f"consumers:\n  - {{program: patroni, hosts: [{addresses}]}}\n"
     site.write(f"{site.file.read_text()}\n{listed}")
@@ -51,8 +49,17 @@ def test_patroni_keeps_its_primary_and_etcd_when_all_members_move(lab: Lab, tmp_
     files = {"cacert": "ca.crt", "cert": "patroni.crt", "key": "patroni.key"}
     paths = {name: f"/etc/patroni/etcd/{file}" for name, file in files.items()}
     for node in nodes:
-        patroni.configure(node, {"url": f"https://{old[0].address}:2379", **paths})
-        patroni.start(node, as_replica=node is replica)
+        patroni.configure(node, {"url": f"https://{members[0].address}:2379", **paths})
+        patroni.start(node, as_replica=node is nodes[1])
+    return site
+
+
+@pytest.mark.timeout(900)
+def test_patroni_keeps_its_primary_and_etcd_when_all_members_move(lab: Lab, tmp_path: Path) -> None:
+    lab.clean(6 if LONG else 4)
+    old, new = lab.hosts[:-3], lab.hosts[-3:]
+    primary, replica = nodes = lab.hosts[:2]
+    site = running(lab, tmp_path, old)
     lives = [patroni.ask(node, LIFE) for node in nodes]
     assert lives[0].endswith("|f") and lives[1].endswith("|t")
 
@@ -76,6 +83,24 @@ def test_patroni_keeps_its_primary_and_etcd_when_all_members_move(lab: Lab, tmp_
     if LONG:
         site.run("pki", "rotate-ca", "--yes", timeout=600)
         assert [patroni.ask(node, LIFE) for node in nodes] == lives
+
+
+@pytest.mark.skipif(not LONG, reason="waits for three minutes: only with ETCDPILOT_LONG=1")
+@pytest.mark.timeout(900)
+def test_the_failover_stays_paused_while_the_primary_has_no_patroni(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    """The leader lock expires meanwhile. Without the pause, there would be two primaries."""
+    primary, replica = nodes = three_hosts.hosts[:2]
+    site = running(three_hosts, tmp_path, three_hosts.hosts)
+    lives = [patroni.ask(node, LIFE) for node in nodes]
+    primary.run("chmod -x /usr/bin/patroni")
+    assert "does not work after" in site.apply(code=None, timeout=400)
+    assert "pause: true" in patroni.control(replica, "show-config")
+    primary.run("chmod +x /usr/bin/patroni")
+    site.apply(timeout=400)
+    assert "pause" not in patroni.control(replica, "show-config")
+    assert [patroni.ask(node, LIFE) for node in nodes] == lives
 
 
 def kill_before_restart(site: Site, host: Host, words: list[str]) -> None:

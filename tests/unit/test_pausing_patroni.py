@@ -18,7 +18,12 @@ from etcdpilot.applying import failover
 from etcdpilot.hosts import quoting
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
+from etcdpilot.model.spec.consumers import (
+    RESTART_NEEDED,
+    ConsumerObservation,
+    ConsumerSpec,
+    Program,
+)
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -123,6 +128,20 @@ def test_patroni_is_paused_as_its_own_user_and_resumed(machine: Machine) -> None
     assert machine.recorded == ("db",)
     machine.resume()
     assert not machine.is_paused and machine.recorded == ()
+
+
+def test_the_pause_stays_while_a_patroni_has_not_come_back_from_its_restart(
+    machine: Machine,
+) -> None:
+    machine.pause()
+    (working,) = machine.context.wanted.consumers
+    away = replace(working, certificates=f"{machine.folder}/away", check="false")
+    machine.context.wanted.consumers = (working, away)
+    Path(away.certificates).mkdir()
+    Path(away.waiting).write_text(RESTART_NEEDED)
+    with pytest.raises(HostFailed, match="stays paused"):
+        machine.resume()
+    assert machine.is_paused and machine.recorded == ("db",)
 
 
 def test_a_pause_of_the_user_stays(machine: Machine) -> None:
