@@ -53,9 +53,7 @@ def test_a_user_with_sudo_schedules_backups_and_keeps_all_files(three_hosts: Lab
     def as_admin(script: str, *arguments: object) -> str:
         words = shlex.join(map(str, arguments))
         command = f"sh -c {shlex.quote(script)} - {words} 2>&1"
-        return laptop.run(
-            f"runuser -l admin -c {shlex.quote(command)}", check=False, timeout=400
-        ).stdout
+        return laptop.run(f"runuser -l admin -c {shlex.quote(command)}", check=False).stdout
 
     said = as_admin(
         SCHEDULE, ETCDPILOT, f"root@{host.address}", "--name", "prod", "--etcd-dir", ETCD.directory

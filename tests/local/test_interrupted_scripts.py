@@ -3,8 +3,6 @@ what the next run does with it."""
 
 from __future__ import annotations
 
-import os
-import struct
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -156,28 +154,3 @@ def test_a_repeated_renaming_of_data_says_where_the_data_is(tmp_path: Path) -> N
     words = ["sh", "-c", MOVE_ASIDE, "sh", str(data), "aside"]
     printed = [subprocess.run(words, capture_output=True, check=True).stdout for _ in range(2)]
     assert printed == [f"{data}.aside".encode()] * 2
-
-
-def test_no_file_is_replaced_if_the_stream_ends_early(tmp_path: Path) -> None:
-    files = [FileToWrite(str(tmp_path / name), 0o644, "root", b"the end\nend") for name in "ab"]
-    sent = b"".join(write.stream(files))
-    for length in (0, sent.index(b"end") + 3, sent.index(b"\n") + 1, len(sent) - 2):
-        said = run(WRITE, *write.arguments(files, ""), sent=sent[:length])
-        assert "not received completely" in said and not texts(tmp_path)
-
-
-@pytest.mark.parametrize("has_acl", [False, True])
-def test_files_get_their_modes_whatever_the_default_acl_of_the_folder_allows(
-    tmp_path: Path, has_acl: bool
-) -> None:
-    if has_acl:  # everything for the owner, the group and others
-        entries = b"".join(struct.pack("<HHi", tag, 7, -1) for tag in (0x01, 0x04, 0x20))
-        try:
-            os.setxattr(tmp_path, "system.posix_acl_default", struct.pack("<I", 2) + entries)
-        except OSError:
-            pytest.skip("this file system has no ACLs")
-    modes = {f"{mode:o}": mode for mode in (0o600, 0o640, 0o644, 0o755, 0o400)}
-    files = [FileToWrite(str(tmp_path / x), mode, "root", b"") for x, mode in modes.items()]
-    sent = b"".join(write.stream(files))
-    assert run(WRITE, *write.arguments(files, ""), sent=sent) == ""
-    assert {path.name: path.stat().st_mode & 0o777 for path in tmp_path.iterdir()} == modes

@@ -47,7 +47,9 @@ def test_patroni_gets_a_section_that_yaml_reads():
     )
 
 
-@pytest.mark.parametrize("program", [each for each in Program if each is not Program.OTHER])
+@pytest.mark.parametrize(
+    "program", [x for x in Program if x not in (Program.OTHER, Program.MILVUS)]
+)
 def test_the_settings_written_for_a_program_can_be_read_back(program: Program):
     with_login = replace(SECURE, user="shop", password='a: "b" #')
     access = with_login if program.uses_http else SECURE

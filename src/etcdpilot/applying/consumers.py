@@ -52,6 +52,13 @@ async def update(step: UpdateConsumer, context: StepContext) -> AsyncIterator[st
     # In a thread, because issuing RSA certificates can take a second.
     files = await asyncio.to_thread(files_of, step.files, context, {})
     context.recorded = replace(context.recorded, key_hashes=context.state.read(ISSUED))
+    if consumer.secret is not None:
+        from etcdpilot.applying.client_secrets import update_secret
+
+        access = access_in(step, consumer, context)
+        async for waiting_for in update_secret(consumer, files, access, context):
+            yield waiting_for
+        return
     async with open_consumer(consumer) as host:
         observed = await look_at_files(consumer, host)
         files = [with_other_authorities(file, step, consumer, observed, context) for file in files]

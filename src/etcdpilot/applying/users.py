@@ -218,7 +218,7 @@ async def enable(step: EnableAuthentication, context: StepContext) -> AsyncItera
 async def working(programs: list[ConsumerSpec]) -> list[tuple[ConsumerSpec, int]]:
     """Programs that run, and the time on their hosts."""
     found = []
-    for consumer in programs:
+    for consumer in (each for each in programs if each.secret is None):
         async with open_consumer(consumer) as host:
             if await host.why_not(stopped_command(consumer)):
                 found.append((consumer, await host.clock()))

@@ -23,6 +23,7 @@ from etcdpilot.releases.etcdctl import environment_for, find_etcdctl
 from etcdpilot.workflows.client_settings import (
     find_certificate,
     showing_root_password,
+    urls_for_clients,
     with_login,
     with_server_name,
 )
@@ -35,9 +36,14 @@ from etcdpilot.workflows.selected import SelectedCluster
 @click.option(
     "--for",
     "consumer",
-    type=click.Choice(["kube-apiserver", "flannel", "patroni", "coredns", "apisix"]),
+    type=click.Choice(["kube-apiserver", "flannel", "patroni", "coredns", "apisix", "milvus"]),
     default=None,
     help="Instead, print the options with which this program uses the cluster.",
+)
+@click.option(
+    "--helm",
+    is_flag=True,
+    help="With --for apisix or milvus: print values for the Helm chart of that program.",
 )
 @click.option(
     "--kubernetes",
@@ -45,8 +51,11 @@ from etcdpilot.workflows.selected import SelectedCluster
     metavar="1.29",
     help="Warn if etcd is too old for this version of Kubernetes.",
 )
-def env(call: Invocation, consumer: str | None, kubernetes: str | None) -> None:
+def env(call: Invocation, consumer: str | None, helm: bool, kubernetes: str | None) -> None:
     """Print the environment variables for etcdctl: eval "$(etcdpilot env)" """
+    if helm:
+        print_helm_values(call, consumer)
+        return
     chosen = call.choose_cluster()
     if isinstance(chosen, ExternalCluster):
         print_external(chosen, consumer)
@@ -114,12 +123,22 @@ def print_parameters(chosen: SelectedCluster, consumer: str) -> None:
 
     program = Program(consumer)
     paths, needed = find_certificate(chosen, program) if chosen.wanted.encrypted else ((), ())
-    access = consumers.ConsumerAccess(chosen.wanted.client_urls, *paths)
+    access = consumers.ConsumerAccess(urls_for_clients(chosen.wanted), *paths)
     access = with_server_name(chosen, program, access)
     for line in consumers.consumer_lines(program, with_login(chosen, program, access)):
         click.echo(line)
     for step in (*needed, *consumers.first_steps(program, access)):
         say("# " + step)
+
+
+def print_helm_values(call: Invocation, consumer: str | None) -> None:
+    from etcdpilot.workflows.helm_values import program_with_chart, values_for
+
+    program = program_with_chart(consumer)
+    lines, needed = values_for(call.select_cluster(), program)
+    click.echo("\n".join(lines))
+    if needed:
+        say(needed.indented("# "))
 
 
 def warn_if_too_old(chosen: SelectedCluster, kubernetes: str) -> None:

@@ -174,10 +174,10 @@ def why_no_range(permission: PermissionSection) -> str:
 
 
 def consumer_problems(auth: AuthSection, document: Document, places: Sequence[Path]) -> Problems:
-    """Programs that could not log in."""
+    """Programs that could not log in. Those that the file lists come first."""
     listed = {user.name for user in auth.users or ()}
     logins = {user["name"]: user["login"] for user in document["auth"]["users"]}
-    for path, consumer in zip(places, document["consumers"], strict=True):
+    for path, consumer in zip(places, document["consumers"][: len(places)], strict=True):
         program, name = Program(consumer["program"]), consumer["etcd_user"]
         if name == ROOT:
             yield path, "cannot be root, which belongs to etcdpilot; write another etcd-user:"

@@ -38,7 +38,7 @@ def check(
         check_pods,
     ):
         check_section(file, document, report)
-    check_consumers(file.consumers or (), report, with_users=file.auth is not None)
+    check_consumers(file.consumers or (), document, report, with_users=file.auth is not None)
     if file.auth is not None:
         places: list[Path] = [
             ("consumers", place)

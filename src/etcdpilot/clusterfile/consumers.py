@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Annotated, Literal
 
@@ -9,7 +10,8 @@ from pydantic import AfterValidator, Field
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.logins import Document, absolute_path, fill_ssh
-from etcdpilot.clusterfile.report import Report
+from etcdpilot.clusterfile.pods import OBJECT_NAME, ObjectName, matching, namespace_name
+from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.clusterfile.sections import (
     Host,
     LocalPath,
@@ -23,9 +25,33 @@ from etcdpilot.clusterfile.sections import (
     Unit,
     optional,
 )
+from etcdpilot.model.spec.client_secrets import WORKLOAD_KINDS, usual_secret_name
 from etcdpilot.model.spec.consumers import DEFAULTS, Program
 
 PATRONI = Program.PATRONI.value
+OF_SECRETS = ("secret", "namespace", "workloads")
+OF_HOSTS = (
+    "hosts",
+    "ssh",
+    "unit",
+    "file",
+    "template",
+    "certificates",
+    "user",
+    "reload",
+    "restart",
+    "check",
+    "pause",
+)
+WORKLOAD = re.compile(rf"({'|'.join(WORKLOAD_KINDS)})/{OBJECT_NAME.pattern}")
+Workload = Annotated[
+    str,
+    AfterValidator(
+        matching(
+            WORKLOAD, "a workload", "write deployment/NAME, statefulset/NAME or daemonset/NAME"
+        )
+    ),
+]
 CommandLine = Annotated[str, AfterValidator(fields.command_line)]
 
 
@@ -33,14 +59,18 @@ class ConsumerSection(Section):
     """A program that uses the cluster. `apply` keeps its endpoints and certificates up to date, and
     reloads it on one host after the other."""
 
-    program: Literal["kube-apiserver", "patroni", "flannel", "coredns", "apisix", "other"] = Field(
+    program: Literal[
+        "kube-apiserver", "patroni", "flannel", "coredns", "apisix", "milvus", "other"
+    ] = Field(
         description="The program. `other`: any other program. It gets a settings file from `template`, or only certificates."
     )
     name: Name | None = optional(
         "Name for messages, and the common name of its certificate. Default: the program."
     )
     hosts: list[Host] | None = Field(
-        None, min_length=1, description="Where it runs. Default: this machine."
+        None,
+        min_length=1,
+        description="Where it runs. Default: this machine, or Kubernetes if the members run there.",
     )
     ssh: SshSection | None = None
     unit: Unit | None = optional("Its systemd unit. Default: the usual one of the program.")
@@ -74,6 +104,18 @@ class ConsumerSection(Section):
     pause: bool | None = optional(
         "For Patroni: pause its automatic failover while members of etcd restart, or Patroni does. Default: true."
     )
+    secret: ObjectName | None = optional(
+        "In Kubernetes: the Secret that gets its certificate, its password and the endpoint. Default: CLUSTER-client-NAME."
+    )
+    namespace: Annotated[str, AfterValidator(namespace_name)] | None = optional(
+        "In Kubernetes: the namespace of that Secret. Default: that of the members."
+    )
+    workloads: list[Workload] | None = optional(
+        "In Kubernetes: what is restarted when that Secret changes, such as deployment/apisix."
+    )
+
+    def keys_among(self, keys: Sequence[str]) -> list[str]:
+        return [key for key in keys if getattr(self, key) is not None]
 
 
 def fill_consumers(
@@ -112,12 +154,37 @@ def fill_consumers(
     return found
 
 
+def why_no_secret(consumer: ConsumerSection, *, in_pods: bool) -> str:
+    """Empty unless this program on a host asks for what only one in Kubernetes has."""
+    keys = [f"{key}:" for key in consumer.keys_among(OF_SECRETS)]
+    asked = next(iter(keys), "program: milvus" if consumer.program == "milvus" else "")
+    if not asked:
+        return ""
+    if not in_pods:
+        return f"has {asked}, which needs members in pods (hosts.kind: kubernetes); remove it"
+    return (
+        f"has {asked} for Kubernetes, and {consumer.keys_among(OF_HOSTS)[0]}: for hosts; keep one"
+    )
+
+
 def check_consumers(
-    consumers: Sequence[ConsumerSection], report: Report, *, with_users: bool
+    consumers: Sequence[ConsumerSection], document: Document, report: Report, *, with_users: bool
 ) -> None:
     names: set[tuple[str, str]] = set()
+    pods = document.get("pods")
     for place, consumer in enumerate(consumers):
         path = ("consumers", place)
+        if consumer.etcd_user and not with_users:
+            report.error((*path, "etcd-user"), "needs the section auth")
+        if pods and not consumer.keys_among(OF_HOSTS):
+            usual = usual_secret_name(document["name"], consumer.name or consumer.program)
+            secret = (consumer.namespace or pods["namespace"], consumer.secret or usual)
+            if secret in names:
+                report.error(path, f"has the Secret of another consumer ({secret[1]}); set secret:")
+            names.add(secret)
+            continue
+        if problem := why_no_secret(consumer, in_pods=bool(pods)):
+            report.error(path, problem)
         for host in consumer.hosts or [""]:
             one = (consumer.name or consumer.program, host)
             if one in names:
@@ -126,18 +193,20 @@ def check_consumers(
                     f"has the same name ({one[0]}) and host as another consumer; set another name for it",
                 )
             names.add(one)
-        if consumer.etcd_user and not with_users:
-            report.error((*path, "etcd-user"), "needs the section auth")
-        if consumer.pause is not None and consumer.program != PATRONI:
-            report.error((*path, "pause"), "can only be used with program: patroni")
-        if consumer.restart and consumer.program != PATRONI:
-            report.error((*path, "restart"), "can only be used with program: patroni; use reload:")
-        if consumer.program == "other":
-            if consumer.template and not consumer.file:
-                report.error((*path, "template"), "also needs file:, the path on the hosts")
-            if consumer.file and not consumer.template:
-                report.error((*path, "file"), "also needs template:, from which it is written")
-            if not (consumer.unit or (consumer.reload and consumer.check)):
-                report.error(path, "needs a unit:, or reload: and check:")
-        elif consumer.template:
-            report.error((*path, "template"), "can only be used with program: other")
+        check_on_host(consumer, path, report)
+
+
+def check_on_host(consumer: ConsumerSection, path: Path, report: Report) -> None:
+    if consumer.pause is not None and consumer.program != PATRONI:
+        report.error((*path, "pause"), "can only be used with program: patroni")
+    if consumer.restart and consumer.program != PATRONI:
+        report.error((*path, "restart"), "can only be used with program: patroni; use reload:")
+    if consumer.program == "other":
+        if consumer.template and not consumer.file:
+            report.error((*path, "template"), "also needs file:, the path on the hosts")
+        if consumer.file and not consumer.template:
+            report.error((*path, "file"), "also needs template:, from which it is written")
+        if not (consumer.unit or (consumer.reload and consumer.check)):
+            report.error(path, "needs a unit:, or reload: and check:")
+    elif consumer.template:
+        report.error((*path, "template"), "can only be used with program: other")

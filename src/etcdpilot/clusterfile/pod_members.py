@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 
 from etcdpilot.clusterfile import schema
+from etcdpilot.clusterfile.client_secrets import give_secrets
 from etcdpilot.clusterfile.logins import Document
 from etcdpilot.clusterfile.pods import DNS_LABEL, PodsSection, pods_spec
 from etcdpilot.clusterfile.report import Path, Report
@@ -32,6 +33,7 @@ def use_pods(file: schema.ClusterFile, document: Document, folder: str) -> None:
     section = file.hosts.kubernetes if file.hosts else None
     pods = pods_spec(section or PodsSection(namespace="default"), folder)
     document["pods"] = encode(pods, tagged=False)
+    give_secrets(file.consumers or (), document, pods)
     scheme = "https" if document["tls"]["mode"] == "mutual" else "http"
     for member in document["members"]:
         host = member["host"] = pods.member_host(file.name, member["name"])

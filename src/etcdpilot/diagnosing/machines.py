@@ -107,7 +107,8 @@ def wrong_clock(host: HostCheck, hosts: tuple[HostCheck, ...]) -> Iterator[Findi
             host.name,
             f"Its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the others.",
             "Certificates that are valid elsewhere can be refused there, and leases end at the wrong time.",
-            "Start time synchronisation on its host: " + Command.shell("timedatectl set-ntp true"),
+            "Start time synchronisation on its host: "
+            + Command.shell("systemctl enable --now chrony"),
         )
 
 
@@ -153,7 +154,7 @@ def opening(ports: list[int], name: str, firewall: Firewall | None) -> Advice:
     """Without `--reload`, which would drop the rules that firewalld has only at runtime."""
     if firewall is None:
         return (
-            f"Open {listed(tuple(f'{x}/tcp' for x in ports))} in the packet filter of the host of {name}, and in "
+            f"Open TCP port {listed(tuple(map(str, ports)))} in the packet filter of the host of {name}, and in "
             "firewalls and security groups on the way. No active firewalld or ufw was found there."
         )
     match firewall.kind:

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
-from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.kube.errors import KubeFailed, KubeUnreachable
 from etcdpilot.kube.interface import POD, ExecOutcome, KubeApi, KubeObject
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.errors import HostFailed
@@ -21,6 +21,7 @@ from etcdpilot.rendering.pods import Document, pods_of
 START_SECONDS = 300.0  # for a new node, a new volume and a download
 END_SECONDS = 90.0
 LOOK_SECONDS = 0.25
+ATTEMPTS = 4
 NO_IMAGE = frozenset({"ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"})
 HOPELESS = NO_IMAGE | {"CreateContainerConfigError"}
 AGAIN = "Correct that, then run the same command again. It continues where it stopped."
@@ -87,8 +88,25 @@ class HelperPods:
         doing: str,
         stdout: Callable[[bytes], Awaitable[None]] | None = None,
     ) -> ExecOutcome:
-        """Raises HostFailed unless it succeeds."""
-        done = await self.api.exec(self.namespace, pod, command, container=CONTAINER, stdout=stdout)
+        """Raises HostFailed unless it succeeds. A busy API server is asked again, unless output has
+        gone to `stdout`. So a second run of `command` must be harmless."""
+        has_printed = False
+
+        async def passed_on(piece: bytes) -> None:
+            nonlocal has_printed
+            has_printed = True
+            assert stdout is not None
+            await stdout(piece)
+
+        for left in reversed(range(ATTEMPTS)):
+            try:
+                done = await self.api.exec(
+                    self.namespace, pod, command, container=CONTAINER, stdout=stdout and passed_on
+                )
+                break
+            except KubeUnreachable:
+                if has_printed or not left:
+                    raise
         if done.code:
             last = done.stderr.decode(errors="replace").strip().splitlines()[-1:]
             raise self.failed(doing, "".join(last) or f"It ended with the code {done.code}.")

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from etcdpilot.drivers.helper_pods import HelperPods
 from etcdpilot.hosts.restoring import PREPARE_SECONDS
+from etcdpilot.kube.errors import KubeUnreachable
 from etcdpilot.kube.interface import PodStream
 from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.model.etcd.versions import Version
@@ -54,6 +55,9 @@ async def send(helpers: HelperPods, pod: str, path: Path, release: Version) -> N
                 return await upload(stream, path, release)
             finally:
                 await stream.close()
+        except KubeUnreachable:
+            if asyncio.get_running_loop().time() > deadline:
+                raise
         except OSError as error:
             is_early = isinstance(error, ConnectionRefusedError)
             if not is_early or asyncio.get_running_loop().time() > deadline:

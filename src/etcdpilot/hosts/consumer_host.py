@@ -266,6 +266,7 @@ def file_seen(path: str, status: str, digest: str, text: str) -> FileObservation
 
 @asynccontextmanager
 async def open_consumer(consumer: ConsumerSpec) -> AsyncIterator[ConsumerHost]:
+    assert consumer.secret is None, f"{consumer.title} has no host"
     if not consumer.host:
         yield ConsumerHost(consumer, ThisMachine(consumer.title))
         return

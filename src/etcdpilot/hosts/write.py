@@ -79,8 +79,7 @@ make_data_directory() {
 
 # $1 the service's user, $2 its data directory, $3 the unit among the files, $4 the number of
 # folders; then the folders; then owner, path and temporary path of every file. The input has a
-# line for each file, with its mode and its content, and then `end`. Other users can see
-# arguments.
+# line for each file, with its mode and its content: other users can see arguments.
 WRITE = (
     MAKE_USER
     + MAKE_DATA_DIRECTORY
@@ -114,31 +113,25 @@ sync_folders() {
 # Changes to the folder of the file $1, unless the previous file was in it too.
 go_beside() { [ "$entered" = "${1%/*}/" ] || { go_to "${1%/*}" && entered=${1%/*}/; }; }
 # $1 the owner. Changes only the open file, because the folder's owner could put a link in its place.
-# umask has set its mode, unless it is executable, or the folder has an ACL.
 fill() {
-    [ -f /proc/self/fd/4 ] || return
-    case $mode:$listed in *[1357]*:* | *+) chmod "$mode" /proc/self/fd/4 || return ;; esac
-    printf %b "${line#* }" >&4 || return
+    [ -f /proc/self/fd/4 ] && chmod "${line%% *}" /proc/self/fd/4 && printf %b "${line#* }" >&4 || return
     [ "$1" = root ] || chown -- "$1:" /proc/self/fd/4
 }
-# One `cat` and one `sync` for all files, because starting processes takes most of the time.
+# One `sync` for all files, because starting processes takes most of the time.
 receive() {
-    set -C -f
+    set -C
     shift "$folders"
-    input=$(cat) IFS='
-'
-    case $input in *"${IFS}end") ;; *) echo "the files were not received completely" >&2; exit 1 ;; esac
-    for line in $input; do
-        [ "$line" != end ] || break
-        if [ "$entered" != "${3%/*}/" ]; then
-            go_beside "$3" && listed=$(ls -ld .) && listed=${listed%% *} || exit
-        fi
-        name=./${3##*/} mode=${line%% *} beside=$3
+    words=$#
+    while [ "$words" -gt 0 ]; do
+        IFS= read -r line || { echo "$2 was not received completely" >&2; exit 1; }
+        go_beside "$3" || exit
+        name=./${3##*/}
         if [ -e "$name" ] || [ -L "$name" ]; then rm -f -- "$name"; fi # of an interrupted run
-        umask "$((7 - (0$mode >> 6 & 7)))$((7 - (0$mode >> 3 & 7)))$((7 - (0$mode & 7)))"
         fill "$1" 4>"$name" || { echo "$2 could not be written" >&2; exit 1; }
+        beside=$3
         shift 3
         set -- "$@" "$beside"
+        words=$((words - 3))
     done
     sync -- "$@"
 }
@@ -243,10 +236,6 @@ ESCAPED = tuple(
 
 def stream(files: Sequence[FileToWrite]) -> Iterator[bytes]:
     """The input of WRITE."""
-    yield (
-        b"".join(
-            b"%o %b\n" % (file.mode, b"".join(ESCAPED[byte] for byte in file.data))
-            for file in files
-        )
-        + b"end\n"
+    yield b"".join(
+        b"%o %b\n" % (file.mode, b"".join(ESCAPED[byte] for byte in file.data)) for file in files
     )

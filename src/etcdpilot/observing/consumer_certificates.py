@@ -32,6 +32,10 @@ async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknow
     if consumer.file.startswith("/etc/kubernetes/"):
         paths += (LIKELY,)
     try:
+        if consumer.secret is not None:
+            from etcdpilot.observing.consumer_files import look_at_secret
+
+            return of_client(usual, consumer.program.value, (await look_at_secret(consumer)).files)
         async with open_consumer(consumer) as host:
             files = await host.look(paths, paths)
             path = next(iter(named_paths(consumer, files)[1:]), usual)

@@ -12,6 +12,7 @@ from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.inputs import CONSUMER_TEMPLATE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
+from etcdpilot.model.spec.client_secrets import ENDPOINTS, PASSWORD, USERNAME
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, KubeadmConfig, Program
 from etcdpilot.rendering.consumer_files import default_paths, named_paths, password_user
@@ -40,6 +41,8 @@ async def look_at_consumer(
 ) -> Known[ConsumerObservation] | Unknown:
     """Unknown if its host or its template cannot be read."""
     try:
+        if consumer.secret is not None:
+            return Known(replace(await look_at_secret(consumer), password=password))
         template = read_template(consumer)
         async with open_consumer(consumer) as host:
             observed = await look_at_files(consumer, host)
@@ -50,6 +53,15 @@ async def look_at_consumer(
     except (OSError, ValueError) as error:
         return Unknown(f"{error}.")
     return Known(replace(observed, template=template, password=password))
+
+
+async def look_at_secret(consumer: ConsumerSpec) -> ConsumerObservation:
+    from etcdpilot.hosts.secret_host import SecretHost
+
+    host, (ca, certificate, key) = SecretHost(consumer), default_paths(consumer)
+    texts = (ca, certificate, *map(host.secret.path, (ENDPOINTS, USERNAME, PASSWORD)))
+    files = await host.look((*texts, key, consumer.waiting), texts)
+    return ConsumerObservation(files, tuple(certificates(files)))
 
 
 async def look_at_kubeadm(host: ConsumerHost) -> Known[KubeadmConfig] | Absent | Unknown:

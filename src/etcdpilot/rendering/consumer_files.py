@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.model.spec.certificates import SERVER_AUTH, CertificateSpec, KeyKind
+from etcdpilot.model.spec.client_secrets import CA, CERTIFICATE, KEY
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Program
 from etcdpilot.model.spec.files import (
@@ -39,6 +40,8 @@ Paths = tuple[str, str, str]  # CA, certificate, key
 
 def default_paths(consumer: ConsumerSpec) -> Paths:
     """The same names as those of `pki client`."""
+    if (secret := consumer.secret) is not None:
+        return secret.path(CA), secret.path(CERTIFICATE), secret.path(KEY)
     own = f"{consumer.certificates}/{consumer.name}"
     return f"{consumer.certificates}/ca.crt", f"{own}.crt", f"{own}.key"
 
@@ -88,6 +91,10 @@ def place_of(
     programs read other paths only after a restart. A certificate of another cluster, of a member or
     of the operator is not overwritten, and neither is a file that its user could not change itself.
     """
+    if consumer.secret is not None and wanted.pods is not None:
+        service = (wanted.pods.client_url(wanted.name, wanted.encrypted),)
+        own = default_paths(consumer) if wanted.issues_certificates else ()
+        return ConsumerAccess(service, *own)
     if not wanted.issues_certificates:
         return ConsumerAccess(wanted.client_urls)
     paths = named_paths(consumer, observed.files)
@@ -189,9 +196,12 @@ def consumer_files(
     if not access.ca:
         return ()
     authority = client_authority(wanted)
+    # With access control, etcd's HTTP API refuses certificates that have a common name.
+    has_password = consumer.secret is not None and password_user(consumer, wanted) is not None
+    is_nameless = consumer.program.uses_http or has_password
     certificate = CertificateSpec.of_client(
-        "" if consumer.program.uses_http else consumer.etcd_user or consumer.name,
-        organisation=(("O", consumer.name),) if consumer.program.uses_http else (),
+        "" if is_nameless else consumer.etcd_user or consumer.name,
+        organisation=(("O", consumer.name),) if is_nameless else (),
         authority=authority,
         lifetime=wanted.tls.leaf_lifetime,
         key=KeyKind(wanted.tls.key),

@@ -31,7 +31,7 @@ def read_settings(program: Program, text: str) -> ConsumerAccess | None:
             found = read_coredns(text)
         case Program.APISIX:
             found = read_apisix(text)
-        case Program.OTHER:
+        case Program.MILVUS | Program.OTHER:
             pass
     return found if found and found.urls else None
 
@@ -56,7 +56,7 @@ def with_settings(program: Program, text: str, wanted: ConsumerAccess) -> str:
             return with_coredns(text, wanted)
         case Program.APISIX:
             return with_apisix(text, wanted)
-        case Program.OTHER:
+        case Program.MILVUS | Program.OTHER:
             return text
 
 
@@ -85,7 +85,7 @@ def prefix_in(program: Program, text: str) -> str:
         case Program.COREDNS:
             paths = (line[1] for line in coredns_options(text) if line[0] == "path" and line[1:])
             found = next((f"/{path.lstrip('/')}" for path in paths), "")
-        case Program.KUBE_APISERVER | Program.OTHER:
+        case Program.KUBE_APISERVER | Program.MILVUS | Program.OTHER:
             found = ""
     return f"{found.rstrip('/')}/" if re.fullmatch(r"[\w./-]+", found) else ""
 

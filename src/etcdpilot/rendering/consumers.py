@@ -118,8 +118,18 @@ def consumer_lines(program: Program, access: ConsumerAccess) -> tuple[str, ...]:
             return coredns(access)
         case Program.APISIX:
             return apisix(access)
+        case Program.MILVUS:
+            addresses = (f"    - {url.partition('://')[2]}" for url in access.urls)
+            tls = milvus_tls(*access.paths) if access.ca else ()
+            return ("etcd:", "  endpoints:", *addresses, *tls)
         case Program.OTHER:
             return access.urls
+
+
+def milvus_tls(ca: str, certificate: str, key: str) -> tuple[str, ...]:
+    """Below `etcd` in its milvus.yaml."""
+    paths = {"tlsCACert": ca, "tlsCert": certificate, "tlsKey": key}
+    return ("  ssl:", "    enabled: true", *(f"    {name}: {x}" for name, x in paths.items()))
 
 
 def patroni(access: ConsumerAccess) -> tuple[str, ...]:

@@ -23,7 +23,6 @@ from etcdpilot.workflows.operations import planned
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.ssh import SshHost
-    from etcdpilot.model.plans.plans import PlanningInput, Refusal
     from etcdpilot.model.reports.hardware import Load
     from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
     from etcdpilot.model.state.observation import Observation
@@ -57,16 +56,12 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
     )
     links = await all_links(list(zip(members, measured, strict=True)), inputs.observed, context)
     quota = max(member.quota or DEFAULT_QUOTA for member in context.wanted.members)
-    findings = host_findings(hosts, links, with_unfit_systems(plan.refusals, inputs), load, quota)
+    # The plan refuses only hosts that it would change.
+    unfit = unfit_system_refusals(inputs, context.wanted.names)
+    refusals = {each.what: each for each in (*plan.refusals, *unfit)}
+    findings = host_findings(hosts, links, tuple(refusals.values()), load, quota)
     between = tuple(each for each in links if each.source != HERE)
     return HostReport(load, hosts, between, findings, tuple(x for x in links if x.source == HERE))
-
-
-def with_unfit_systems(refusals: tuple[Refusal, ...], inputs: PlanningInput) -> tuple[Refusal, ...]:
-    """For all members. The plan names only those that it would change."""
-    partial = {x.what for each in refusals for x in unfit_system_refusals(inputs, each.members)}
-    others = (each for each in refusals if each.what not in partial)
-    return (*others, *unfit_system_refusals(inputs, inputs.wanted.names))
 
 
 async def all_links(

@@ -13,8 +13,15 @@ from etcdpilot.state.users import password_of
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.consumers import Program
     from etcdpilot.rendering.consumers import ConsumerAccess
+
+
+def urls_for_clients(wanted: ClusterSpec) -> tuple[str, ...]:
+    """The Service stays the same when members in pods change."""
+    pods = wanted.pods
+    return (pods.client_url(wanted.name, wanted.encrypted),) if pods else wanted.client_urls
 
 
 def with_login(chosen: SelectedCluster, program: Program, access: ConsumerAccess) -> ConsumerAccess:
@@ -57,6 +64,10 @@ def find_certificate(
 
     name = program.value
     for consumer in chosen.wanted.consumers:
+        if consumer.program is program and consumer.secret is not None:
+            folder = DEFAULTS[program].certificates
+            paths = tuple(f"{folder}/{x.rpartition('/')[2]}" for x in default_paths(consumer))
+            return paths, (f"Mount the Secret {consumer.secret} at {folder}.",)
         if consumer.program is program:
             return default_paths(consumer), (
                 Command("apply") + f" writes these files on the hosts of {name}.",

@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.cluster_state import metrics_of, standing
 from etcdpilot.diagnosing.start_faults import entries_of, member_for
 from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 
 if TYPE_CHECKING:
+    from etcdpilot.drivers.interface import Driver
     from etcdpilot.hosts.examining import RunScript
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -73,12 +75,28 @@ async def with_managed_starts(
             restarts = seen.service.restarts >= MANY_RESTARTS and has_just_started(named, evidence)
             if restarts or not works(named, evidence):
                 driver = driver_of(context.wanted, host.name, context.hosts)
-                yield look(driver.run_script, driver.start_question(), evidence, earlier)
+                if context.wanted.abilities.has_shell:
+                    yield look(driver.run_script, driver.start_question(), evidence, earlier)
+                else:
+                    yield look_at_log(driver)
 
     desired, former = evidence.desired, {each.cluster_id for each in evidence.returned}
     if desired is None or not desired.exists or desired.is_changing or desired.restoring:
         return evidence
     return replace(evidence, starts=tuple(await asyncio.gather(*looks())))
+
+
+async def look_at_log(driver: Driver) -> StartEvidence:
+    """Of a member in a pod. Reading its data takes a pod of ours, and `doctor` creates none."""
+    from etcdpilot.observing.log_endings import log_report, plain_lines
+
+    asked, data = driver.start_question(), Unknown("only a recovery reads the volume of a pod")
+    try:
+        seen = await driver.inspect(log=True)
+    except HostFailed as error:
+        return StartEvidence(asked, Unknown(error.what.removesuffix(".")), data)
+    log = log_report(plain_lines("\n".join(seen.service.log_tail)))
+    return StartEvidence(asked, Known(log), data, runs=seen.runs)
 
 
 def works(asked: StartQuestion, evidence: ClusterEvidence) -> bool:

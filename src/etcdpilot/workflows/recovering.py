@@ -286,7 +286,9 @@ def chosen_of(gathering: SurvivorCollector, named: str | None) -> Survivor:
         raise ClusterFailed(
             "None of the survivors' data can be used.",
             why="\n".join(f"{name}: {why}" for name, why in gathering.failed.items()),
-            remedy=Remedy("Restore the newest backup:", Command("restore latest")),
+            remedy=Remedy(
+                about_copies(gathering), "Restore the newest backup:", Command("restore latest")
+            ),
         )
     if named is None:
         return loses_least(found)
@@ -322,6 +324,9 @@ def accepted_loss(
     remedy: Advice = ""
     if gathering.failed.keys() - gathering.damage.keys():
         remedy = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
+    elif gathering.uncopied:
+        remedy = "Nothing is lost if its files can be copied. Solve this, and run this again:"
+    remedy = Remedy(remedy, about_copies(gathering))
     if ahead and not named:
         others = tuple(name for name in options.lost if name not in ahead)
         remedy = Remedy(
@@ -342,6 +347,14 @@ def accepted_loss(
             replace(command_of(options, named), again=True).plus("--accept-data-loss"),
         ),
     )
+
+
+def about_copies(gathering: SurvivorCollector) -> Remedy:
+    """Why the files of members could not be copied, unless that was said, and what helps."""
+    errors = gathering.uncopied.items()
+    causes = (f"{name}: {x.what} {x.why}" for name, x in errors if name not in gathering.failed)
+    advice = {str(error.advice): error.advice for _, error in errors}
+    return Remedy(*causes, *advice.values())
 
 
 def command_of(options: RestoreOptions, named: str | None) -> Command:

@@ -91,6 +91,7 @@ class SurvivorCollector:
     open_store: Callable[[], SnapshotStore] | None = None
     found: list[Survivor] = field(default_factory=list)
     failed: dict[str, str] = field(default_factory=dict)
+    uncopied: dict[str, HostFailed] = field(default_factory=dict)  # also if it gave a snapshot
     damage: dict[str, tuple[str, ...]] = field(default_factory=dict)
     logs: dict[str, LogEnd] = field(default_factory=dict)
     logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
@@ -122,6 +123,7 @@ class SurvivorCollector:
             is_complete = not any(losses(survivor, {name: self.logs[name]}))
         except EtcdpilotError as error:
             self.failed[name], is_complete = f"{error.what} {error.why}".strip(), False
+            self.uncopied |= {name: error} if isinstance(error, HostFailed) else {}
             yield f"the copied data of {name} cannot be used: {error.what}"
         if is_complete and name in self.incomplete:
             await asyncio.to_thread(shutil.rmtree, self.incomplete.pop(name))

@@ -8,6 +8,7 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.spec.client_secrets import ClientSecret
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.logins import Ssh
 
@@ -25,6 +26,7 @@ class Program(Enum):
     FLANNEL = "flannel"
     COREDNS = "coredns"
     APISIX = "apisix"
+    MILVUS = "milvus"  # only in Kubernetes, with a Secret
     OTHER = "other"  # with a template, or only with certificates
 
     @property
@@ -80,6 +82,7 @@ DEFAULTS = {
         "/usr/local/apisix/conf/etcd",
         ("/apisix/",),
     ),
+    Program.MILVUS: ProgramDefaults("", "", "/etc/milvus/etcd", ("by-dev/", "woodpecker/")),
 }
 
 
@@ -118,6 +121,7 @@ class ConsumerSpec:
     etcd_user: str = ""  # of `auth`; empty without that section
     pauses: bool = False  # whether its automatic failover is paused while members restart
     restart: str = ""  # a command that restarts Patroni, and leaves PostgreSQL running
+    secret: ClientSecret | None = None  # for a program in Kubernetes, in the place of all its files
 
     @property
     def why_no_restart(self) -> str:
@@ -134,6 +138,8 @@ class ConsumerSpec:
 
     @property
     def title(self) -> str:
+        if self.secret is not None:
+            return f"{self.name} (Secret {self.secret})"
         return f"{self.name} on {self.host}" if self.host else self.name
 
     @property

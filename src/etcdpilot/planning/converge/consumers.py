@@ -32,6 +32,7 @@ from etcdpilot.planning.converge.consumer_needs import (
     settings_now,
 )
 from etcdpilot.planning.converge.encryption import PeerScheme, needs_tls_migration, peer_schemes
+from etcdpilot.rendering.client_secrets import secret_differs
 from etcdpilot.rendering.consumer_commands import checks_only_service
 from etcdpilot.rendering.consumer_copies import copy_of, is_of_user
 from etcdpilot.rendering.consumer_files import (
@@ -103,10 +104,13 @@ def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
         files = files_due(consumer, observed, access, inputs)
         settings = text_of_settings(consumer, observed)
         changes = settings is not None and settings_differ(consumer, observed, access)
+        changes = changes or secret_differs(consumer, observed, access)
         waits = observed.file(consumer.waiting) is not None
         if not (files or changes or waits):
             continue
-        if changes:
+        if consumer.secret is not None and not observed.files:
+            because = "it has no Secret yet"
+        elif changes:
             because = reason_of(consumer, observed, access)
         elif any(is_unreadable(file, observed) for file in files):
             because = f"its user {observed.reader} cannot read its key"
@@ -330,6 +334,7 @@ def unchecked_warnings(inputs: PlanningInput) -> Iterator[Advice]:
         consumer.name
         for consumer, observed in reachable(inputs)
         if consumer.title in due
+        and consumer.secret is None
         and (consumer.template or not due[consumer.title].urls)
         and checks_only_service(consumer, observed.text(consumer.file))
     )
@@ -381,7 +386,7 @@ def consumer_changes(steps: Sequence[Step], inputs: PlanningInput) -> Iterator[F
                 what = (
                     f"endpoints {','.join(step.urls)}{copy_note(consumer.file, consumer, observed)}"
                 )
-                yield FileChange(step.consumer, consumer.file, what)
+                yield FileChange(step.consumer, consumer.file or consumer.certificates, what)
 
 
 def copy_note(path: str, consumer: ConsumerSpec, observed: ConsumerObservation) -> str:

@@ -1,0 +1,58 @@
+"""Writes the Secret of a program in Kubernetes, and restarts the workloads that read it."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import AsyncIterator, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from etcdpilot.hosts.secret_host import SecretHost
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.observing.clock import until
+from etcdpilot.rendering.client_secrets import settings_in_secret
+
+if TYPE_CHECKING:
+    from etcdpilot.applying.context import StepContext
+    from etcdpilot.model.spec.consumers import ConsumerSpec
+    from etcdpilot.model.spec.files import FileToWrite
+    from etcdpilot.rendering.consumers import ConsumerAccess
+
+ROLLOUT_SECONDS = 600.0  # the default deadline of a Deployment
+
+
+async def update_secret(
+    consumer: ConsumerSpec,
+    files: Sequence[FileToWrite],
+    access: ConsumerAccess,
+    context: StepContext,
+) -> AsyncIterator[str]:
+    """The Secret says that a restart is needed until all workloads are through, so an interrupted
+    step is repeated."""
+    host = SecretHost(consumer)
+    changes: dict[str, bytes | None] = {posixpath.basename(x.path): x.data for x in files}
+    if access.urls:
+        changes |= {key: text.encode() or None for key, text in settings_in_secret(access).items()}
+    digest = await host.put(changes)
+    for workload in host.secret.workloads:
+        if context.lock is not None:
+            await context.lock.require()
+        await host.roll(workload, digest)
+        lack, late = partial(host.why_not_rolled, workload), partial(not_rolled, host, workload)
+        async for why in until(lack, context.clock, ROLLOUT_SECONDS, late=late, pause=0.5):
+            yield f"{workload}: {why}"
+    await host.note_read()
+
+
+def not_rolled(host: SecretHost, workload: str, why: str) -> HostFailed:
+    return HostFailed(
+        host.consumer.title,
+        f"{workload} has not restarted with the new Secret {host.secret}: {why}.",
+        why="Other programs and the cluster were not changed after that.",
+        remedy=Remedy(
+            "Find the cause, then run the same command again:",
+            host.secret.pods.kubectl("describe {}", workload),
+            "To go on without it, remove it from `workloads` in the cluster file.",
+        ),
+    )

@@ -1,0 +1,48 @@
+"""Programs in Kubernetes: the entries of `consumers`, and the users, that get a Secret."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.clusterfile.consumers import OF_HOSTS, ConsumerSection, fill_consumers
+from etcdpilot.clusterfile.logins import Document
+from etcdpilot.model.codec import encode
+from etcdpilot.model.spec.client_secrets import ClientSecret, usual_secret_name
+from etcdpilot.model.spec.pods import PodsSpec
+
+
+def give_secrets(listed: Sequence[ConsumerSection], document: Document, pods: PodsSpec) -> None:
+    """To each entry without keys for hosts, and to each user that no entry names."""
+    entries = [each for each in listed for _ in each.hosts or [""]]
+    users = list(entries_for_users(listed, document))
+    document["consumers"] += fill_consumers(users, None, "", with_users=True)
+    for entry, consumer in zip((*entries, *users), document["consumers"], strict=True):
+        if not entry.keys_among(OF_HOSTS):
+            secret = secret_of(entry, document["name"], pods)
+            consumer["secret"] = encode(secret, tagged=False)
+            consumer |= {"unit": "", "file": "", "certificates": secret.folder, "pauses": False}
+
+
+def entries_for_users(
+    listed: Sequence[ConsumerSection], document: Document
+) -> Iterator[ConsumerSection]:
+    """The name of a user need not be valid as that of an entry."""
+    named = {each["etcd_user"] for each in document["consumers"]}
+    cluster = document["name"]
+    taken = {
+        each.secret or usual_secret_name(cluster, each.name or each.program) for each in listed
+    }
+    for user in (each["name"] for each in document.get("auth", {}).get("users", ())):
+        is_free = usual_secret_name(cluster, user) not in taken
+        secret = usual_secret_name(cluster, user if is_free else f"user {user}")
+        if user not in named:
+            yield ConsumerSection.model_construct(program="other", name=user, secret=secret)
+
+
+def secret_of(entry: ConsumerSection, cluster: str, pods: PodsSpec) -> ClientSecret:
+    return ClientSecret(
+        entry.secret or usual_secret_name(cluster, entry.name or entry.program),
+        PodsSpec(entry.namespace or pods.namespace, pods.context, pods.kubeconfig),
+        f"{pods.namespace}/{cluster}",
+        tuple(entry.workloads or ()),
+    )
