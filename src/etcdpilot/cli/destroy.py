@@ -115,6 +115,11 @@ def free_host(call: Invocation, name: str | None, host: str, meant: str | None) 
         chosen = call.select_cluster(needs_hosts=False)
     except NoClusterFile:
         chosen = None
+    if chosen is not None and chosen.wanted.pods is not None:
+        raise Refused(
+            f"The members of {chosen.wanted.name} run in pods, so there is no host to free.",
+            remedy=Remedy("To delete the objects of members that have left:", Command("apply")),
+        )
     cluster = name or (chosen.wanted.name if chosen is not None else "")
     if not cluster:
         raise SpecError(
@@ -149,7 +154,9 @@ def confirm(context: ClusterContext, meant: str | None) -> None:
         f"This stops the cluster {name}, with all its members ({len(members)}), and frees their hosts. The "
         "data is kept under another name."
     )
-    if context.state.identity() is None:
+    if context.wanted.pods is not None:
+        question = f"This stops the cluster {name}, and deletes its pods and Services. Its volumes are kept."
+    elif context.state.identity() is None:
         hosts = listed(tuple(member.host for member in members))
         question = f"This removes etcd of the cluster {name} from {hosts}. Members on other hosts keep running."
     confirm_name(context, meant, question=question, refused=refused)

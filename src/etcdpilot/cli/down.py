@@ -67,8 +67,10 @@ def confirm_stop(context: ClusterContext, meant: str | None) -> None:
     name = context.wanted.name
     refused = Refused(
         f"{name} was not stopped.",
-        why="Stopping a cluster on real hosts must be confirmed with its name.",
+        why="Stopping a cluster that others may use must be confirmed with its name.",
         remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
     )
-    question = f"This stops {name} on {len(context.wanted.members)} hosts."
+    count = len(context.wanted.members)
+    where = f"in {count} pods" if context.wanted.pods else f"on {count} hosts"
+    question = f"This stops {name} {where}."
     confirm_name(context, meant, question=question, refused=refused)

@@ -191,7 +191,7 @@ def pods_spec(section: PodsSection, folder: str) -> PodsSpec:
         context=section.context or "",
         kubeconfig=absolute_path(folder, section.kubeconfig) if section.kubeconfig else "",
         image=section.image or usual.image,
-        tools_image=section.tools_image or "",
+        tools_image=section.tools_image or USUAL_TOOLS,
         pull_policy=section.pull_policy or usual.pull_policy,
         pull_secrets=tuple(section.pull_secrets or ()),
         requests=amounts(resources.requests),

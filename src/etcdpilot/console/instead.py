@@ -77,6 +77,25 @@ def refuse_external(file: Path, access: ClientAccess | None, command_path: str) 
     )
 
 
+def refuse_in_pods(command_path: str) -> None:
+    """Refused for the commands that look at machines, or at names outside of Kubernetes."""
+    no_shell = "Their image has no shell, and Kubernetes chooses their nodes."
+    table = {
+        "check hosts": (no_shell, Remedy("To measure the cluster:", Command("check perf"))),
+        "backup collect": (
+            "They take no backups of their own.",
+            Remedy("To take one:", Command("backup save")),
+        ),
+        "dns": (
+            "They find each other through a Service, and need no SRV records.",
+            Remedy("To see their names:", Command("member list")),
+        ),
+    }
+    for start, (why, remedy) in table.items():
+        if f" {start} " in f"{command_path} ":
+            raise Refused(f"{mention(start)} is not for members in pods.", why=why, remedy=remedy)
+
+
 def name_own_etcd(missing: SpecError, command_path: str) -> None:
     """If there is no cluster file, but something else runs an etcd here, the user means that one.
     A new cluster would not help."""

@@ -190,10 +190,11 @@ def refusal_lines(refusal: Refusal) -> list[str]:
 def first_commands(wanted: ClusterSpec) -> str:
     """What to type next when a cluster has started."""
     client = as_called(Command("pki client NAME --out DIR"))
+    shell = f'eval "$({as_called(Command("env"))})"'
     lines = {
         as_called(Command("kv put hello world")): "write a key",
         as_called(Command("health")): "check the cluster",
-        f'eval "$({as_called(Command("env"))})"': "set up this shell for etcdctl",
+        shell: "set up this shell for etcdctl",
         client: "certificate for your own program",
     }
     if wanted.abilities.is_created_by_up:
@@ -204,6 +205,8 @@ def first_commands(wanted: ClusterSpec) -> str:
         )
     if not wanted.issues_certificates:
         del lines[client]
+    if wanted.pods is not None:  # only pods know the names of the members
+        del lines[shell]
     width = max(map(len, lines))
     if 8 + width + max(map(len, lines.values())) > terminal_width():
         pairs = (f"  {what}:\n    {line}" for line, what in lines.items())

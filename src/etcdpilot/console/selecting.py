@@ -52,6 +52,10 @@ def select_cluster(
         from etcdpilot.console.instead import refuse_external
 
         raise refuse_external(path, wanted.access, get_current_context().command_path)
+    if wanted.pods is not None and (running := get_current_context(silent=True)):
+        from etcdpilot.console.instead import refuse_in_pods
+
+        refuse_in_pods(running.command_path)
     usual = default_state(path, wanted.name)
     root = Path(state) if state else usual
     select_file(path, None if root == (default_root() or usual) else root)

@@ -124,10 +124,12 @@ class KubernetesDriver(Driver):
     # Observing.
 
     async def observe(self, files: Iterable[FileSpec]) -> HostObservation:
-        """If a shared object is missing, so is the file that stands for them."""
+        """If a shared object is missing, or does not select this voter, the file that stands for
+        them counts as missing."""
         found, shared = await asyncio.gather(self.objects(), self.shared.read())
         found = replace(found, stranger=found.stranger or self.shared.stranger_in(shared))
-        asked = [x for x in files if all(shared) or key_of(x.path) != pods.SERVICES_FILE]
+        is_served = all(shared) and (found.is_labelled_voter or not found.marked_ids)
+        asked = [x for x in files if is_served or key_of(x.path) != pods.SERVICES_FILE]
         modes = {file.path: file.mode for file in reversed(asked)}
         texts = {file.path for file in asked if is_read_again(file.content)}
         return await self._describe(found, modes, texts, log=False)
@@ -224,7 +226,7 @@ class KubernetesDriver(Driver):
             await self._write_secret(found, keys)
         if texts:
             found = replace(found, settings={"data": data_of(found.settings) | texts})
-            if found.marked_ids and pod_facts.runs(found.pod):
+            if found.marked_ids:
                 await self._note_owner(found, *found.marked_ids)
             else:
                 await self._write_settings(found)
@@ -258,7 +260,8 @@ class KubernetesDriver(Driver):
     async def _note_owner(self, found: MemberObjects, cluster_id: str, member_id: str) -> None:
         """Turn on the guard. Only then does the member get clients, and count for the budget."""
         claim, pod = found.claim, found.pod
-        if claim and pod and claim.name in claims_in(pod) and not claim.member_id:
+        is_in_use = claim and pod and pod_facts.runs(pod) and claim.name in claims_in(pod)
+        if claim and is_in_use and not claim.member_id:
             found = replace(found, claim=await self.claims.note_owner(claim, cluster_id, member_id))
         voter, stored = {VOTER_LABEL: "true"}, await self.objects_to_change()
         if (guarded := data_of(stored.settings) | pods.GUARDED) != data_of(stored.settings):

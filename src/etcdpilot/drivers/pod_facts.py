@@ -194,6 +194,7 @@ def observation_of(
             storage_class=claim.document["spec"].get("storageClassName", "") if claim else "",
             is_claim_going=claim is not None and claim.is_going,
             node=pod["spec"].get("nodeName", "") if pod else "",
+            is_ready=pod is not None and is_ready(pod),
             obstacle=refusal or obstacle_of(pod),
             is_outdated=found.is_outdated,
             stranger=found.stranger,

@@ -18,6 +18,7 @@ from etcdpilot.model.spec.pods import (
     CLUSTER_LABEL,
     GROUP,
     MEMBER_LABEL,
+    VOTER_LABEL,
     object_name,
     pod_name,
     secret_name,
@@ -122,6 +123,12 @@ class MemberObjects:
             self.pod is not None
             and annotations_of(self.pod).get(SETTINGS_ANNOTATION) != self.digest
         )
+
+    @property
+    def is_labelled_voter(self) -> bool:
+        """Its pod, and the template of the next one, as far as they exist."""
+        template = self.stateful_set["spec"]["template"] if self.stateful_set else None
+        return all(has_labels(x, {VOTER_LABEL: "true"}) for x in (self.pod, template) if x)
 
     @property
     def is_wanted_up(self) -> bool:

@@ -12,10 +12,10 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import FileSpec
-from etcdpilot.model.state.observation import HostObservation, Observation
+from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.inquiry import inquire
-from etcdpilot.observing.members import ask, membership, patience_with
+from etcdpilot.observing.members import Hosts, ask, membership, patience_with
 
 Files = Mapping[str, tuple[FileSpec, ...]]
 
@@ -31,8 +31,20 @@ async def observe(
     etcd, found = await asyncio.gather(
         ask(connection, patience_with(recorded)), all_hosts(wanted, files, hosts)
     )
+    if misses_ready_pod(etcd, found):
+        etcd = await ask(connection, patience_with(recorded))
     inquiry = await inquire(wanted.roster, connection, etcd, recorded, found)
     return Observation(found, etcd, membership(wanted.roster, etcd, recorded, inquiry))
+
+
+def misses_ready_pod(etcd: EtcdObservation, found: Hosts) -> bool:
+    """Then the way to it may only have been slow: forwards share the API server with the look at
+    the pods."""
+    pods = ((name, host.value.pod) for name, host in found if isinstance(host, Known))
+    return any(
+        pod is not None and pod.is_ready and isinstance(etcd.status(name), Unknown)
+        for name, pod in pods
+    )
 
 
 async def all_hosts(

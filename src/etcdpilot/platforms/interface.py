@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
@@ -164,4 +164,5 @@ class Platform(ABC):
         """For a member that runs. It stays stopped."""
 
     @abstractmethod
-    def set_aside_command(self, member: MemberSpec) -> Command: ...
+    def way_to_set_aside(self, member: MemberSpec) -> Remedy:
+        """The end of a sentence, and the command."""

@@ -178,7 +178,8 @@ class MemberPods(Platform):
         kubectl = pods.pods_of(self.wanted).kubectl
         return kubectl("scale statefulset {} --replicas 0", self.name_of(member))
 
-    def set_aside_command(self, member: MemberSpec) -> Command:
+    def way_to_set_aside(self, member: MemberSpec) -> Remedy:
         own = member_selector(self.wanted.name, plain_name(member.name))
         aside = f"{DATA_LABEL}={ClaimState.ASIDE.value}"
-        return pods.pods_of(self.wanted).kubectl("label pvc -l {} {} --overwrite", own, aside)
+        command = pods.pods_of(self.wanted).kubectl("label pvc -l {} {} --overwrite", own, aside)
+        return Remedy("set its volume aside:", command)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, InstalledFile, Text
@@ -54,5 +54,6 @@ class HostPlatform(Platform):
             members=(member.name,),
         )
 
-    def set_aside_command(self, member: MemberSpec) -> Command:
-        return Command.shell("mv -T {} {}", member.paths.data, f"{member.paths.data}.old")
+    def way_to_set_aside(self, member: MemberSpec) -> Remedy:
+        command = Command.shell("mv -T {} {}", member.paths.data, f"{member.paths.data}.old")
+        return Remedy(f"rename the directory on {member.host}:", command)

@@ -73,10 +73,11 @@ def others(wanted: ClusterSpec, kept: Collection[str]) -> tuple[MemberSpec, ...]
 
 
 def require_hosts(wanted: ClusterSpec) -> None:
-    if wanted.abilities.has_separate_machines:
+    if wanted.abilities.has_separate_machines and wanted.pods is None:
         return
+    where = "in pods" if wanted.pods else "on this machine"
     raise SpecError(
-        f"{wanted.name} runs on this machine, so it cannot be moved to other hosts.",
+        f"{wanted.name} runs {where}, so it cannot be moved to other hosts.",
         remedy=Remedy(
             "Build a cluster on the hosts, and restore a backup there:",
             Command("init HOST… > cluster.yaml"),

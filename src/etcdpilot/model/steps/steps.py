@@ -232,6 +232,7 @@ class RenameData(KeepsMembership):
 
     data: tuple[tuple[str, str], ...]
     suffix: str
+    in_pods: bool = field(default=False, compare=False)
 
     traits = Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
     signs = False
@@ -245,6 +246,8 @@ class RenameData(KeepsMembership):
         return tuple(dict.fromkeys(member for member, _ in self.data))
 
     def __str__(self) -> str:
+        if self.in_pods:
+            return f"label the volumes of {listed(self.members)} as set aside; none is deleted"
         return f"rename the data directories of {listed(self.members)}: their names get the suffix .{self.suffix}"
 
 
@@ -254,6 +257,7 @@ class FreeHosts(KeepsMembership):
     not used any more."""
 
     files: tuple[tuple[str, tuple[str, ...]], ...]
+    in_pods: bool = field(default=False, compare=False)
 
     traits = Trait.NEEDS_NO_MEMBERS
     signs = False
@@ -267,6 +271,8 @@ class FreeHosts(KeepsMembership):
         return tuple(member for member, _ in self.files)
 
     def __str__(self) -> str:
+        if self.in_pods:
+            return f"delete the StatefulSet, the settings and the certificates of {listed(self.members)}"
         where = "its host" if len(self.files) == 1 else "their hosts"
         return (
             f"remove the service, configuration, certificates and unused etcd binaries of {listed(self.members)} from "
@@ -281,17 +287,20 @@ class MoveDataAside(OfMember, KeepsMembership, HasReason):
     member: str
     path: str
     because: str
+    in_pods: bool = field(default=False, compare=False)
 
     traits = Trait.NONE
     signs = False
 
     @property
     def action(self) -> str:
+        if self.in_pods:
+            return f"label the old volume of {self.member} as set aside"
         return f"rename the data of {self.member} in {self.path}"
 
     @property
     def title(self) -> str:
-        return f"rename the old data of {self.member}"
+        return self.action if self.in_pods else f"rename the old data of {self.member}"
 
 
 @dataclass(frozen=True, slots=True)

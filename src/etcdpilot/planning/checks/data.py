@@ -61,7 +61,8 @@ def data_refusals(
 
 
 def set_aside(wanted: ClusterSpec, name: str, because: str) -> MoveDataAside:
-    return MoveDataAside(name, platform_of(wanted).data_place(wanted.machine(name)), because)
+    place = platform_of(wanted).data_place(wanted.machine(name))
+    return MoveDataAside(name, place, because, in_pods=wanted.pods is not None)
 
 
 def ours(wanted: ClusterSpec, host: HostObservation) -> bool:
@@ -127,8 +128,7 @@ def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) 
 
 def renamed(wanted: ClusterSpec, member: MemberSpec) -> Remedy:
     """The end of a sentence, and the command that renames the present data."""
-    command = platform_of(wanted).set_aside_command(member)
-    return Remedy(f"rename the directory on {member.host}:", command)
+    return platform_of(wanted).way_to_set_aside(member)
 
 
 def lost_data(inputs: PlanningInput) -> dict[str, str]:
@@ -223,6 +223,13 @@ def lost_refusal(
         "I7",
         members=(member.name,),
     )
+
+
+def place_warnings(inputs: PlanningInput) -> Iterator[Advice]:
+    platform, hosts = platform_of(inputs.wanted), inputs.observed.reachable
+    for member in inputs.wanted.members:
+        if member.name in hosts:
+            yield from platform.place_warnings(member, hosts[member.name])
 
 
 def lost_warnings(inputs: PlanningInput) -> Iterator[Advice]:

@@ -104,7 +104,8 @@ def free(
         if timer := platform.backup_timer(member):
             data += ((member.name, timer.snapshots),)
     if data:
-        yield RenameData(data, f"{inputs.wanted.name}-{inputs.now:%Y%m%dT%H%M%SZ}")
+        suffix = f"{inputs.wanted.name}-{inputs.now:%Y%m%dT%H%M%SZ}"
+        yield RenameData(data, suffix, in_pods=inputs.wanted.pods is not None)
     if ours:
         yield free_hosts(inputs, ours)
 
@@ -118,7 +119,8 @@ def free_hosts(inputs: PlanningInput, machines: list[MemberSpec]) -> FreeHosts:
     """Remove everything that etcdpilot may have written for these members."""
     installed = platform_of(inputs.wanted).installed_paths
     return FreeHosts(
-        tuple((each.name, installed(each, inputs.files[each.name])) for each in machines)
+        tuple((each.name, installed(each, inputs.files[each.name])) for each in machines),
+        in_pods=inputs.wanted.pods is not None,
     )
 
 

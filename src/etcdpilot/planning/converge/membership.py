@@ -53,6 +53,8 @@ def client_urls(inputs: PlanningInput) -> set[str]:
 def changes_client_urls(inputs: PlanningInput, steps: tuple[Step, ...]) -> bool:
     known = client_urls(inputs)
     wanted = {url for member in inputs.wanted.members for url in member.advertise_client_urls}
+    if inputs.wanted.pods is not None:  # clients use the Service, so only the scheme counts
+        known, wanted = ({url.partition(":")[0] for url in urls} for urls in (known, wanted))
     return bool(steps and known) and known != wanted
 
 
@@ -61,7 +63,7 @@ def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[
     if changes_client_urls(inputs, steps):
         others = " that are not listed under `consumers`" if inputs.wanted.consumers else ""
         yield f"The client URLs change. Programs{others} need the new ones: " + Command("env")
-    known = client_urls(inputs)
+    known = client_urls(inputs) if inputs.wanted.pods is None else set()
     for step in steps:
         if isinstance(step, StartLearner) and known & set(
             inputs.wanted.member(step.member).advertise_client_urls
@@ -290,7 +292,9 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 Remedy(
                     f"Keep {member.name} for now: remove `retire` from its entry in the cluster file, then run:",
                     Command("apply"),
-                ),
+                )
+                if inputs.wanted.abilities.retires_in_file
+                else Remedy("First see what the other members need:", Command("doctor")),
                 "I3",
             )
         else:
@@ -311,7 +315,9 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                         "member replace {} --allow-reduced-redundancy", member.name, again=True
                     ),
                     "To keep the member, change nothing. If its entry in the cluster file contains `retire`, remove "
-                    "that.",
+                    "that."
+                    if inputs.wanted.abilities.retires_in_file
+                    else "",
                 ),
                 "I3",
             )

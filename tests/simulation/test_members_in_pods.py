@@ -1,0 +1,88 @@
+"""Members in a simulated Kubernetes. The world checks the promises after every change."""
+
+import pytest
+
+from tests.extent import LONG, only_long
+from tests.simulation.actions import fault
+from tests.simulation.health import why_unhealthy
+from tests.simulation.terminal import KILLED
+from tests.simulation.variants import OLD_PATCHED
+from tests.simulation.world.kubernetes.objects import labels_of, name_of
+
+
+def voters(user):
+    return {each.name: each.id for each in user.world.leader.store.members.values()}
+
+
+def claims(user):
+    found = user.world.kubernetes.objects.all("PersistentVolumeClaim")
+    return {name_of(each): labels_of(each)["etcdpilot.invalid/data"] for each in found}
+
+
+def require_settled(user):
+    """Healthy, guarded, and counted by the Service and the budget."""
+    objects, members = user.world.kubernetes.objects, len(voters(user))
+    assert why_unhealthy(user) == "", "\n".join(user.transcript)
+    labels = [labels_of(each)["etcdpilot.invalid/voter"] for each in objects.all("Pod")]
+    assert labels == ["true"] * members
+    settings = [each["data"]["initial-cluster"] for each in objects.all("ConfigMap")]
+    assert [each.startswith("guard=") for each in settings] == [True] * members
+    assert objects.get("PodDisruptionBudget", "prod")["spec"]["minAvailable"] == members // 2 + 1
+    assert list(claims(user).values()).count("current") == members
+    assert "Nothing to do" in user.type("plan").text, "\n".join(user.transcript)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "member replace etcd-1 --allow-reduced-redundancy",
+        pytest.param("member add etcd-3", marks=only_long),
+        pytest.param("member remove etcd-1", marks=only_long),
+        pytest.param(f"upgrade {OLD_PATCHED}", marks=only_long),
+        pytest.param("pki rotate-ca", marks=only_long),
+    ],
+)
+def test_the_same_command_finishes_after_a_kill_at_any_request(begin, command):
+    for moment in range(1, 2000, 1 if LONG else 47):
+        user = begin(in_pods=True)
+        if user.type(command, killed_at=moment).code != KILLED:
+            break
+        again = user.type(command)
+        is_done = "remove" in command and "has no member" in again.text
+        assert again.code == 0 or is_done, "\n".join(user.transcript)
+        require_settled(user)
+    assert moment > 1
+
+
+@pytest.mark.parametrize("loss", ["wipe", "delete claim", "lose"])
+def test_a_lost_member_is_replaced_without_an_edit_of_the_file(begin, loss):
+    user = begin(in_pods=True)
+    before, file = voters(user), user.site.read()
+    fault(user, loss, 1)
+    user.world.pass_time(60)
+    assert user.type("member replace etcd-1").code == 0, user.transcript[-1]
+    require_settled(user)
+    assert {name for name, now in voters(user).items() if now != before[name]} == {"etcd-1"}
+    assert claims(user)["prod-etcd-1-data-2"] == "current"
+    assert user.site.read() == file
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "check hosts",
+        "dns check",
+        "backup collect",
+        "member update etcd-0 10.0.0.9",
+        "member add etcd-3 10.0.0.9",
+        "member replace etcd-0 --host 10.0.0.9",
+        "migrate --to 10.0.0.9",
+        "destroy --host 10.0.0.9",
+    ],
+)
+def test_commands_for_hosts_refuse_and_say_why(begin, command):
+    user = begin(in_pods=True)
+    file, result = user.site.read(), user.type(command)
+    assert result.code in (2, 3)
+    assert "pods" in result.text.splitlines()[0]
+    assert user.site.read() == file
