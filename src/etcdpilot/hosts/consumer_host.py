@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Protocol
 
+from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.quoting import command
 from etcdpilot.hosts.write import GO_TO, SUFFIX
 from etcdpilot.libs.values import dataclass
@@ -66,6 +67,7 @@ done
 # begins with a dot, so that kubelet ignores it.
 WRITE = (
     GO_TO
+    + LABEL
     + rf"""
 set -eu
 umask 077
@@ -97,6 +99,7 @@ put() {{
     sync new
     mv -fT -- new "../$name"
     cd ..
+    relabel "./$name"
     rmdir -- "./.$name{SUFFIX}"
     sync .
 }}
