@@ -51,6 +51,8 @@ TOOLS = {
     "etcd-discovery": ("etcd-discovery",),
     "dnsmasq-base": ("dnsmasq-base",),
     "prometheus": ("prometheus",),
+    "age": ("age",),
+    "zstd": ("zstd",),
     "tcsh": ("tcsh",),
 }
 # Tools that Debian does not have: their packages at conda-forge, and the programs from them.

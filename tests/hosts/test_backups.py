@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from lab import Lab
 from tests.etcd_versions import all_versions, every_line
 from tests.extent import LONG
@@ -82,7 +83,11 @@ def test_scheduled_backups_are_collected_and_verified(site: Site, version: str) 
         f"printf X | dd of={THERE}/{snapshots(site)[-1]} bs=1 seek=5000 conv=notrunc status=none"
     )
     second.run(f"truncate -s -4096 {THERE}/{snapshots(site, 1)[-1]}")
+    encrypted = f"\nbackup:\n  encrypt-to: {public_key_of(new_identity())}\n"
+    site.write(site.file.read_text().replace("\nbackup:\n", encrypted))
     collected = json.loads(site.run("-o", "json", "backup", "collect", code=1).stdout)
+    assert collected["kept"][0]["where"].endswith(".db.zst.age")
+    site.run("backup", "verify", "latest")
     assert {each["member"] for each in collected["failed"]} == {"etcd-0", "etcd-1"}
     assert [each["manifest"]["member"] for each in collected["kept"]] == ["etcd-2"] and len(
         listed(site)

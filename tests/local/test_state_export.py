@@ -7,13 +7,15 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.state.locks import Controller
 from etcdpilot.state import sealed_copy
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.export import MAGIC, cipher, export_state, import_state, opened_export
-from etcdpilot.state.records import ADDRESSES, AUTHORITIES, IDENTITY, ISSUED, Identity
+from etcdpilot.state.records import ADDRESSES, AUTHORITIES, CONTROLLER, IDENTITY, ISSUED, Identity
 from etcdpilot.state.restores import note_former
 from etcdpilot.workflows.take_over import newest_of_cluster, stored_copies
 from tests.states import writing
@@ -55,17 +57,16 @@ def test_what_is_exported_is_there_again_after_the_import(
     assert all(path.stat().st_mode & 0o077 == 0 for path in other.root.rglob("*.key"))
 
 
-def test_two_exports_of_one_state_share_no_bytes(state: StateFolder) -> None:
+def test_an_export_is_a_file_of_age_with_a_salt_of_its_own(state: StateFolder) -> None:
     one, two = export_state(state, "p"), export_state(state, "p")
-    assert one[len(MAGIC) : 60] != two[len(MAGIC) : 60]
+    assert one.startswith(b"age-encryption.org/v1\n-> scrypt ") and one[:60] != two[:60]
 
 
-@pytest.mark.parametrize("place", [0, len(MAGIC) + 1, len(MAGIC) + 17, -1])
-def test_a_changed_byte_anywhere_is_noticed(state: StateFolder, place: int) -> None:
-    sealed = bytearray(export_state(state, "p"))
-    sealed[place] ^= 1
-    with pytest.raises(SpecError):
-        opened_export(bytes(sealed), "p", "file")
+def test_a_changed_byte_anywhere_is_noticed(state: StateFolder) -> None:
+    whole = export_state(state, "p")
+    for place in (0, 25, 40, len(whole) - 1):
+        with pytest.raises(SpecError):
+            opened_export(whole[:place] + bytes([whole[place] ^ 1]) + whole[place + 1 :], "p", "x")
 
 
 def test_another_passphrase_does_not_open_it(state: StateFolder) -> None:
@@ -147,3 +148,21 @@ async def test_an_older_copy_of_the_state_directory_is_used_if_the_newest_is_dam
     (tmp_path / "store" / "prod" / "4 \n.state").write_bytes(whole)
     name, files = newest_of_cluster(await stored_copies(store, "prod"), private)
     assert name == "prod/1.state" and "identity.json" in files
+
+
+def test_the_copy_of_the_last_machine_wins_with_keys_of_age_and_with_earlier_ones(
+    tmp_path: Path,
+) -> None:
+    state = writing(tmp_path / "state")
+    state.store.make()
+    state.write(IDENTITY, Identity("prod", "t", "c", (), formed=True))
+    earlier = X25519PrivateKey.generate()
+    raw = (earlier.private_bytes_raw(), earlier.public_key().public_bytes_raw())
+    for private, public in (sealed_copy.new_key(), tuple(map(sealed_copy.text_of, raw))):
+        copies = []
+        for name, generation in (("1", 2), ("2", 1)):
+            state.write(CONTROLLER, Controller(generation=generation))
+            copies.append((name, sealed_copy.seal_state(state, public)))
+        assert newest_of_cluster(copies, sealed_copy.private_key_for(public, private))[0] == "1"
+        with pytest.raises(SpecError):
+            sealed_copy.private_key_for(public, sealed_copy.new_key()[0])

@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.applying.certificates import authority_spec, write_operator
+from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.state.controller import begin_generation
@@ -44,7 +45,7 @@ members:
   - {{name: etcd-0, client-port: {ports[0]}, peer-port: {ports[1]}}}
   - {{name: etcd-1, client-port: {ports[2]}, peer-port: {ports[3]}}}
   - {{name: etcd-2, client-port: {ports[4]}, peer-port: {ports[5]}}}
-backup: {{store: "file://{store}", recovery-key: {key}, keep: {{last: 1}}}}
+backup: {{store: "file://{store}", recovery-key: {key}, encrypt-to: {recipient}, keep: {{last: 1}}}}
 """
 PASSPHRASE = "correct horse battery staple"
 
@@ -57,6 +58,7 @@ def begin(folder: Folder, leaf: str) -> Folder:
         ports=free_ports(6),
         leaf=leaf,
         store=folder.path / "store",
+        recipient=public_key_of(new_identity()),
         key=key_of_passphrase(PASSPHRASE)[1],
     )
     (folder.path / "cluster.yaml").write_text(text)
@@ -96,7 +98,7 @@ def test_a_run_does_what_is_due_and_the_next_one_does_not_repeat_it(dev: Folder)
     again = dev.run("upkeep", "run").out
     assert "doctor" in again and "backup" not in again
     (kept,) = dev.run("backup", "list", "-o", "json").document["backups"]
-    assert kept["proved_at"]
+    assert kept["proved_at"] and kept["encryption"]
 
 
 def test_a_problem_is_shown_until_it_is_gone(dev: Folder) -> None:

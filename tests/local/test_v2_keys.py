@@ -9,6 +9,7 @@ import pytest
 
 from etcdpilot import SyncClient
 from etcdpilot.clusterfile.edit import set_option
+from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from tests.etcd_versions import all_versions
 from tests.extent import only_long
 from tests.local.advice import in_shell, suggested
@@ -100,6 +101,19 @@ def test_backups_keep_the_v2_keys_and_notice_when_they_are_damaged(cluster: Clus
         "no keys of the v2"
         in cluster.run("kv", "export", "--api", "v2", "--backup", "b.db", code=2).err
     )
+
+
+def test_the_v2_keys_of_an_encrypted_backup_are_encrypted_too(cluster: Cluster):
+    public = public_key_of(new_identity())
+    cluster.file.write_text(f"{cluster.file.read_text()}\nbackup: {{encrypt-to: {public}}}\n")
+    cluster.run("backup", "save", "a.db")
+    cluster.run("backup", "save")
+    (stored,) = cluster.state.glob("backups/dev/*.v2.jsonl*")
+    assert stored.read_bytes().startswith(b"age-encryption.org/")
+    for name in ("a.db", "latest"):
+        assert keys_in(exported(cluster, "--backup", name)) == KEYS
+    stored.write_bytes(stored.read_bytes()[:-1])
+    assert "the file with the v2 keys" in cluster.run("backup", "verify", code=1).out
 
 
 def test_after_a_restore_the_printed_commands_bring_the_v2_keys_back(cluster: Cluster):

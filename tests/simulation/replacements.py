@@ -10,12 +10,14 @@ import subprocess
 import sys
 import threading
 import time
+from collections import defaultdict
 from contextlib import asynccontextmanager, contextmanager
 from functools import cache, lru_cache
 from importlib import import_module
 from pkgutil import walk_packages
 from types import SimpleNamespace
 
+import pyrage
 import pytest
 import time_machine
 from cryptography.hazmat.primitives.kdf import scrypt
@@ -137,6 +139,12 @@ def of_others(stage):
     threads = SimpleNamespace(Thread=InlineThread, Semaphore=threading.Semaphore)
     idle = SimpleNamespace(start=lambda: None, join=lambda: None)
     real_scrypt = scrypt.Scrypt
+    # age spends a second on each passphrase.
+    keys = defaultdict(pyrage.x25519.Identity.generate)
+    passphrases = SimpleNamespace(
+        encrypt=lambda plain, words: pyrage.encrypt(plain, [keys[words].to_public()]),
+        decrypt=lambda sealed, words: pyrage.decrypt(sealed, [keys[words]]),
+    )
 
     return (
         (asyncio, "run", stage.run),
@@ -158,6 +166,7 @@ def of_others(stage):
         (ipaddress, "ip_address", lru_cache(1024)(ipaddress.ip_address)),
         (secrets, "token_bytes", lambda count: stage.chance.randbytes(count)),
         (scrypt, "Scrypt", lambda **given: real_scrypt(**given | {"n": 2})),
+        (pyrage, "passphrase", passphrases),
         # A command can also be killed between two writes to its own files.
         (os, "fsync", lambda _: stage.world.controller.moment()),
         (os, "fdatasync", lambda _: stage.world.controller.moment()),

@@ -36,6 +36,7 @@ from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.peers import OpenConnections, PeerListener, SigningCa
 from etcdpilot.model.reports.status import Backups, MissingSchedule
+from etcdpilot.model.spec.backups import LastCopy
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
 from etcdpilot.model.state.membership import Membership
@@ -521,6 +522,23 @@ FAULTS: dict[str, Fault] = {
             )
         ),
         "BAK-003",
+        "cluster",
+    ),
+    "a copy to the second store failed": (
+        cluster_evidence(
+            **desired(backups=Backups(None, None, None, copy=LastCopy("gs://b", NOW, "Denied.")))
+        ),
+        "BAK-007",
+        "cluster",
+    ),
+    "plain backups in a bucket": (
+        cluster_evidence(**desired(backups=Backups(None, None, None, unencrypted=("s3://b",)))),
+        "BAK-008",
+        "cluster",
+    ),
+    "a signer that only this machine knows": (
+        cluster_evidence(**desired(backups=Backups(None, None, None, signers=("ssh-ed25519 A",)))),
+        "BAK-009",
         "cluster",
     ),
     "a backup on a host failed": (

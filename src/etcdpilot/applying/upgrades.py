@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.next_release import cluster_version_reached
 from etcdpilot.applying.v2_data import require_no_v2_data
 from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.saving import save_to_store
 from etcdpilot.backups.source import choose_source
 from etcdpilot.backups.v2_keys import v2_exporter
@@ -56,7 +57,7 @@ async def save_snapshot(step: SaveSnapshot, context: StepContext) -> AsyncIterat
         context.connection,
         name,
         context.wanted.name,
-        DirectoryStore(context.state.backups),
+        DirectoryStore(context.state.backups, Keyring.of(context.wanted, context.state)),
         context.clock,
         v2=v2_exporter(context.connection, context.wanted, context.hosts),
     )

@@ -5,6 +5,8 @@ prod/20260131T235959Z-1234-0a1b2c3d.db
 prod/20260131T235959Z-1234-0a1b2c3d.json
 prod/20260131T235959Z-1234-0a1b2c3d.state   with a recovery key: the state directory, encrypted
 prod/20260131T235959Z-1234-0a1b2c3d.v2.jsonl   an export of the v2 keys, if that API is on
+
+If the backup is encrypted, the names of the snapshot and of the export also end with `.zst.age`.
 """
 
 from __future__ import annotations
@@ -27,12 +29,14 @@ from etcdpilot.backups.interface import (
     StoreFailed,
     read_all,
 )
+from etcdpilot.backups.signing import authenticity_of
 from etcdpilot.files.writing import writing
-from etcdpilot.libs.snapshot.values import MANIFEST_FORMAT, V2_ENDING, Manifest
+from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, SEALED, V2_ENDING, Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import quoted
 
 READ_AT_ONCE = 8
+SNAPSHOT_ENDINGS = (".db", f".db{SEALED}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +48,7 @@ class StoredBackups:
     without_manifest: tuple[str, ...]  # interrupted, or being saved now
     without_snapshot: tuple[str, ...]  # manifests whose snapshot is missing or incomplete
     unreadable: tuple[tuple[str, str], ...]  # manifests, and why they cannot be read
+    untrusted: tuple[tuple[Manifest, str], ...] = ()  # and what is wrong with their signature
 
 
 async def list_backups(store: SnapshotStore, cluster: str) -> StoredBackups:
@@ -52,17 +57,22 @@ async def list_backups(store: SnapshotStore, cluster: str) -> StoredBackups:
     gate = asyncio.Semaphore(READ_AT_ONCE)
     names = [name for name in sizes if name.endswith(".json")]
     read = await asyncio.gather(*(_try_manifest(store, name, gate) for name in names))
-    whole, halved, unreadable = [], [], []
+    whole, halved, unreadable, untrusted = [], [], [], []
     for name, manifest in zip(names, read, strict=True):
         if isinstance(manifest, str):
             unreadable.append((name, manifest))
-        elif sizes.get(_snapshot_beside(name)) != manifest.size:
+        elif not (found := authenticity_of(manifest, store.keyring)).is_accepted:
+            untrusted.append((manifest, found.doubt))
+        elif sizes.get(manifest.snapshot_name) != manifest.stored_size:
             halved.append(name)
         else:
             whole.append(manifest)
-    bare = [name for name in sizes if name.endswith(".db") and _manifest_beside(name) not in sizes]
+    snapshots = (name for name in sizes if name.endswith(SNAPSHOT_ENDINGS))
+    bare = [name for name in snapshots if _manifest_beside(name) not in sizes]
     whole.sort(key=lambda manifest: (manifest.taken_at, manifest.revision))
-    return StoredBackups(tuple(whole), tuple(bare), tuple(halved), tuple(unreadable))
+    return StoredBackups(
+        tuple(whole), tuple(bare), tuple(halved), tuple(unreadable), tuple(untrusted)
+    )
 
 
 async def read_manifest(store: SnapshotStore, name: str) -> Manifest:
@@ -72,7 +82,7 @@ async def read_manifest(store: SnapshotStore, name: str) -> Manifest:
         manifest = Manifest.from_json(json.loads(content))
     except (ValueError, RecursionError) as error:
         raise SpecError(f"{name} in {store.url} is not a manifest.", why=str(error)) from None
-    if manifest.format > MANIFEST_FORMAT:
+    if manifest.format > ENCRYPTED_FORMAT:
         raise SpecError(
             f"{name} has format {manifest.format}, which this version of etcdpilot cannot read."
         )
@@ -112,13 +122,13 @@ async def mark_proved(store: SnapshotStore, manifest: Manifest) -> None:
 async def discard_backup(store: SnapshotStore, name: str) -> None:
     """Delete the backup with this name. Its manifest goes last, so that `finish_deletions` finds it
     after an interruption."""
-    for ending in (".db", ".state", V2_ENDING, ".json"):
+    for ending in (*SNAPSHOT_ENDINGS, ".state", V2_ENDING, V2_ENDING + SEALED, ".json"):
         try:
             await store.delete(name + ending)
         except NotThere:
             continue
         except FileLocked:
-            if ending == ".db":
+            if ending in SNAPSHOT_ENDINGS:
                 raise
             return
 
@@ -149,9 +159,19 @@ def manifest_path(snapshot: Path) -> Path:
     return snapshot.with_name(_manifest_beside(snapshot.name))
 
 
-def v2_path(snapshot: Path) -> Path:
+def v2_path(snapshot: Path, *, is_encrypted: bool = False) -> Path:
     """Where the v2 keys of a snapshot file belong."""
-    return snapshot.with_name(snapshot.name.removesuffix(".db") + V2_ENDING)
+    return snapshot.with_name(stem_of(snapshot.name) + V2_ENDING + (SEALED if is_encrypted else ""))
+
+
+def stored_v2_size(manifest: Manifest) -> int:
+    """At most. Each recipient adds up to a kilobyte."""
+    assert manifest.v2 is not None
+    return manifest.v2.size * 2 + (1 << 20) if manifest.encryption else manifest.v2.size
+
+
+def stem_of(snapshot_name: str) -> str:
+    return snapshot_name.removesuffix(SEALED).removesuffix(".db")
 
 
 def manifest_bytes(manifest: Manifest) -> bytes:
@@ -180,7 +200,7 @@ async def _require_same(store: SnapshotStore, manifest: Manifest) -> None:
     """StoreFailed unless the existing snapshot, from an interrupted or a parallel save, has the
     same size."""
     found = {entry.name: entry.size for entry in await store.list(manifest.snapshot_name)}
-    if found.get(manifest.snapshot_name) != manifest.size:
+    if found.get(manifest.snapshot_name) != manifest.stored_size:
         raise StoreFailed(
             store.url,
             f"{manifest.snapshot_name} already exists in {store.url}, but with other content.",
@@ -190,8 +210,9 @@ async def _require_same(store: SnapshotStore, manifest: Manifest) -> None:
 
 
 def _snapshot_beside(manifest_name: str) -> str:
+    """The beginning of its name."""
     return manifest_name.removesuffix(".json") + ".db"
 
 
 def _manifest_beside(snapshot_name: str) -> str:
-    return snapshot_name.removesuffix(".db") + ".json"
+    return stem_of(snapshot_name) + ".json"

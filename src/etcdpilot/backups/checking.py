@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import os
-from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -16,16 +17,20 @@ from etcdpilot.backups.catalogue import (
     list_backups,
     manifest_path,
     read_manifest,
+    stem_of,
 )
 from etcdpilot.backups.comparing import compared_with
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.signing import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
-from etcdpilot.backups.unpacking import BackupInput, readable
+from etcdpilot.backups.unpacking import ANOTHER, BackupInput, NoSnapshot, head_of, no_key, readable
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.reading import UnreadableFile, parse_json, read_text
+from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.snapshot.bbolt import PAGE_SIZES
-from etcdpilot.libs.snapshot.values import Expected, FaultKind, Manifest, Verdict
+from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -85,44 +90,104 @@ async def backups(store: SnapshotStore, cluster: str) -> StoredBackups:
         return StoredBackups((), (), (), ())
 
 
-def snapshot_at(path: Path, name: str) -> AbstractAsyncContextManager[BackupInput]:
-    """A file or a directory that the user has named, as a plain snapshot."""
+def snapshot_at(
+    path: Path, name: str, find_keyring: Callable[[], Keyring] = Keyring
+) -> AbstractAsyncContextManager[BackupInput]:
+    """A file or a directory that the user has named, as a plain snapshot. The user vouches for it,
+    unless it claims a signature."""
     manifest = None if path.is_dir() else manifest_beside(path)
-    return readable(BackupInput(path, name, manifest))
+    given = BackupInput(path, name, manifest)
+    if manifest is not None and (manifest.signature or manifest.encryption):
+        keyring = find_keyring()
+        given = replace(given, keyring=keyring, notes=require_authentic(manifest, name, keyring))
+    elif is_age(head_of(path) or b""):
+        given = replace(given, keyring=find_keyring())
+    return readable(given)
 
 
 @asynccontextmanager
 async def snapshot_named(
     word: str, store: SnapshotStore, cluster: str
 ) -> AsyncIterator[BackupInput]:
-    """A backup in the store, as a file on this machine. `word`: its name, or `latest`.
+    """A backup in the store, as a plain file on this machine. `word`: its name, or `latest`."""
+    manifest, keyring = await _manifest_named(word, store, cluster), store.keyring
+    notes = require_authentic(manifest, manifest.name, keyring, is_named=word != "latest")
+    if manifest.encryption is not None and not keyring.identities():
+        raise no_key(manifest.name, manifest, has_keys=False)  # before a long download
+    async with stored_file(store, manifest) as (path, is_copy):
+        is_sealed = manifest.encryption is not None and is_age(head_of(path) or b"")
+        if manifest.signature is not None and not is_sealed:
+            await _require_as_signed(path, manifest)
+        stored = BackupInput(path, manifest.name, manifest, notes, is_copy, keyring)
+        async with readable(stored) as found:
+            yield found
+
+
+@asynccontextmanager
+async def stored_file(store: SnapshotStore, manifest: Manifest) -> AsyncIterator[tuple[Path, bool]]:
+    """The file of a backup on this machine, and whether that is a temporary copy.
 
     It is read where it is if possible: its disk may be full, and a copy of gigabytes slows down the
-    members that share the disk. Otherwise this is a temporary copy.
+    members that share the disk.
     """
-    manifest = await _manifest_named(word, store, cluster)
-    async with AsyncExitStack() as stack:
-        path = None
-        if isinstance(store, DirectoryStore):
-            path = stack.enter_context(store.in_place(manifest.snapshot_name))
-        is_copy = path is None
-        if path is None:
-            copying = fetched(store, manifest.snapshot_name, manifest.size)
-            path = await stack.enter_async_context(copying)
-        stored = BackupInput(path, manifest.name, manifest, is_temporary=is_copy)
-        yield await stack.enter_async_context(readable(stored))
+    if isinstance(store, DirectoryStore):
+        with store.in_place(manifest.snapshot_name) as path:
+            if path is not None:
+                yield path, False
+                return
+    async with fetched(store, manifest.snapshot_name, manifest.stored_size) as copy:
+        yield copy, True
+
+
+def require_authentic(
+    manifest: Manifest, name: str, keyring: Keyring, *, is_named: bool = True
+) -> tuple[str, ...]:
+    """Returns a note if it is accepted without proof."""
+    found = authenticity_of(manifest, keyring, is_named=is_named)
+    if found.is_accepted:
+        return (f"Its origin is not proven: {found.doubt}.",) if found.doubt else ()
+    remedy = "Somebody who can write to the store may have forged it. Name another backup."
+    if found.unknown_signer:
+        remedy = "If that key is yours, add it to `signed-by` in the cluster file. Otherwise name another backup."
+    raise NoSnapshot(
+        f"{name} is not trusted.",
+        Fault(FaultKind.NOT_AUTHENTIC, found.doubt),
+        f"{remedy} To use this one anyway, add --without-signature.",
+    )
+
+
+async def _require_as_signed(path: Path, manifest: Manifest) -> None:
+    """Not every command verifies what it reads. A file of age is compared when it is opened."""
+    if await asyncio.to_thread(digest_of, path) != manifest.stored_sha256:
+        fault = Fault(FaultKind.CHANGED, "its SHA-256 is not the one in its signed manifest")
+        raise NoSnapshot(f"{manifest.name} is damaged.", fault, ANOTHER, manifest.name)
+
+
+def digest_of(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+class NoBackup(SpecError):
+    """The store has none of this cluster."""
 
 
 async def _manifest_named(word: str, store: SnapshotStore, cluster: str) -> Manifest:
+    """`latest` may be one that is not trusted. It is refused then, and not passed over: the user
+    would get older data without knowing why."""
     if word != "latest":
-        name = word.removesuffix(".db").removesuffix(".json")
+        name = stem_of(word).removesuffix(".json")
         return await read_manifest(store, f"{name if '/' in name else f'{cluster}/{name}'}.json")
     stored = await backups(store, cluster)
-    if not stored.backups:
-        raise SpecError(
+    every = sorted(
+        (*stored.backups, *(manifest for manifest, _ in stored.untrusted)),
+        key=lambda manifest: (manifest.taken_at, manifest.revision),
+    )
+    if not every:
+        raise NoBackup(
             f"There is no backup of {cluster} in {store.url}.",
             remedy=Remedy("To create one:", Command("backup save")),
         )
     now = datetime.now(UTC)
-    past = [each for each in stored.backups if each.taken_at <= now]
-    return past[-1] if past else stored.backups[-1]  # a wrong clock gives dates in the future
+    past = [each for each in every if each.taken_at <= now]
+    return past[-1] if past else every[-1]  # a wrong clock gives dates in the future

@@ -11,8 +11,9 @@ from pathlib import Path
 
 from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.comparing import compared_with
+from etcdpilot.backups.encrypting import drafts_in
 from etcdpilot.backups.interface import SnapshotStore
-from etcdpilot.backups.saving import Saved, count_offline, draft_in
+from etcdpilot.backups.saving import Saved, count_offline
 from etcdpilot.backups.source import ANSWER_SECONDS
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.interface import Host
@@ -115,7 +116,8 @@ async def collect_one(
     Its keys are compared with those of the member, unless it is from before a restore
     (`is_present`).
     """
-    async with draft_in(store.drafts()) as draft:
+    with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
+        draft = drafts.plain
         received = Receiver(draft.descriptor)
         try:
             await host.fetch(f"{found.directory}/{found.name}", received)
@@ -141,7 +143,9 @@ async def collect_one(
                 found.member, found.name, "\n".join(str(fault) for fault in verdict.faults)
             )
         manifest = await manifest_of(found, verdict, draft.path, connection, cluster, cluster_id)
-        fresh = await keep_backup(store, manifest, draft.path)
+        await asyncio.to_thread(drafts.encrypt)
+        manifest, _ = drafts.finished(manifest)
+        fresh = await keep_backup(store, manifest, drafts.stored.path)
     where = f"{store.url}/{manifest.snapshot_name}"
     return Saved(manifest, where, verdict.notes, fresh, keys_compared=verdict.keys_compared)
 

@@ -29,6 +29,7 @@ from etcdpilot.backups.interface import (
     StoreFailed,
     require_name,
 )
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.permissions import is_trusted, make_directory
 from etcdpilot.files.writing import NO_ROOM
 
@@ -40,7 +41,8 @@ NO_HARD_LINKS = {errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.EMLINK, err
 class DirectoryStore:
     """A directory of this machine, which is created when something is written to it."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, keyring: Keyring | None = None) -> None:
+        self.keyring = keyring or Keyring()
         self.root = root.absolute()
 
     @property
@@ -154,12 +156,8 @@ class DirectoryStore:
 
     def _list(self, prefix: str) -> tuple[StoredFile, ...]:
         with self._failures(f"list {self.root}"):
-            return tuple(
-                sorted(
-                    (entry for entry in _whole_files(self.root) if entry.name.startswith(prefix)),
-                    key=lambda entry: entry.name,
-                )
-            )
+            found = (x for x in _whole_files(self.root, prefix) if x.name.startswith(prefix))
+            return tuple(sorted(found, key=lambda entry: entry.name))
 
     @contextmanager
     def _failures(self, doing: str) -> Iterator[None]:
@@ -221,12 +219,19 @@ def _sweep(drafts: Path) -> None:
         os.close(folder)
 
 
-def _whole_files(root: Path) -> Iterator[StoredFile]:
-    """All files below `root`, without links and hidden files."""
+def _whole_files(root: Path, prefix: str) -> Iterator[StoredFile]:
+    """All files below `root`, without links and hidden files. Skips folders in which no name
+    can begin with `prefix`."""
     if not root.is_dir():
         return
     for directory, subdirectories, files in os.walk(root, followlinks=False):
-        subdirectories[:] = sorted(name for name in subdirectories if not name.startswith("."))
+        here = Path(directory).relative_to(root)
+        below = {name: f"{(here / name).as_posix()}/" for name in subdirectories}
+        subdirectories[:] = sorted(
+            name
+            for name, folder in below.items()
+            if not name.startswith(".") and (folder.startswith(prefix) or prefix.startswith(folder))
+        )
         for file in files:
             path = Path(directory, file)
             with suppress(FileNotFoundError):  # deleted meanwhile

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.model.errors import HostFailed, Refused, SpecError
 
 # Valid on every file system; not an option, a hidden file or a parent directory.
@@ -58,6 +59,8 @@ class AlreadyThere(Refused):
 class SnapshotStore(Protocol):
     """Every call may raise StoreFailed. Names look like
     `prod/20260131T235959Z-1234-0a1b2c3d.db`."""
+
+    keyring: Keyring  # for the backups in it; the store itself only moves bytes
 
     @property
     def url(self) -> str:

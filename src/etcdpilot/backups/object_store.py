@@ -30,6 +30,7 @@ from etcdpilot.backups.interface import (
     StoreFailed,
     require_name,
 )
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.providers import (
     AMAZON,
     CredentialSource,
@@ -94,6 +95,7 @@ class ObjectStore:
     ) -> None:
         """SpecError if obstore is not installed. Does not connect yet."""
         self.bucket, self.prefix, self.provider = bucket, prefix.strip("/"), provider
+        self.keyring = Keyring()
         self._obstore = _obstore()
         self._errors = (self._obstore.exceptions.BaseError, OSError)
         self._options = options or ObjectStoreOptions()

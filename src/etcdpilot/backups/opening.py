@@ -10,6 +10,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.providers import PROVIDERS, ObjectStoreOptions, Provider
 from etcdpilot.files.permissions import require_private
@@ -21,17 +22,25 @@ IN_QUERY = ("endpoint", "region", "account")  # allowed in the URL, because they
 SECRETS = ("access-key-id", "secret-access-key", "session-token")
 
 
-def open_store(url: str, options: Mapping[str, str] | None = None) -> SnapshotStore:
+def open_store(
+    url: str, options: Mapping[str, str] | None = None, keyring: Keyring | None = None
+) -> SnapshotStore:
     """Does not connect yet. SpecError if the URL or an option is wrong.
 
     Options of an object store: `endpoint`, `region`, `account`, `ca-file`, `access-key-id`,
     `secret-access-key`, `session-token` and `credentials-file`, a file in the provider's format
     that other users cannot read.
     """
+    store = _store_at(url, options or {})
+    store.keyring = keyring or Keyring()
+    return store
+
+
+def _store_at(url: str, options: Mapping[str, str]) -> SnapshotStore:
     parts = urlsplit(url)
     match parts.scheme:
         case scheme if scheme in PROVIDERS:
-            return _object_store(url, PROVIDERS[scheme], options or {})
+            return _object_store(url, PROVIDERS[scheme], options)
         case "file" if parts.netloc in ("", "localhost"):
             return DirectoryStore(Path(unquote(parts.path)))
         case "":

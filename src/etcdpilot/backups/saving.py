@@ -3,11 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import errno
-import os
-import tempfile
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from pathlib import Path
@@ -15,7 +10,9 @@ from pathlib import Path
 from etcdpilot.backups.catalogue import keep_backup, manifest_bytes, manifest_path, v2_path
 from etcdpilot.backups.comparing import compared_with
 from etcdpilot.backups.directory import give_name
+from etcdpilot.backups.encrypting import Drafts, drafts_in, not_written
 from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.source import ANSWER_SECONDS
 from etcdpilot.backups.v2_keys import V2Exporter, no_v2_export
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -27,7 +24,7 @@ from etcdpilot.libs.snapshot.mvcc import live_count
 from etcdpilot.libs.snapshot.trailer import Trailer
 from etcdpilot.libs.snapshot.values import Expected, KeysCompared, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
-from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.observing.clock import Clock
 
@@ -43,15 +40,7 @@ class Saved:
     fresh: bool = True
     warnings: tuple[str, ...] = ()
     keys_compared: KeysCompared = KeysCompared.NOT
-
-
-@dataclass(frozen=True, slots=True)
-class Draft:
-    """A file that is not a backup yet. It is written through the descriptor, because other users
-    who can write to the directory could replace the file at its path."""
-
-    path: Path
-    descriptor: int
+    copy: str = ""  # its URL in the second store
 
 
 async def save_to_store(
@@ -64,13 +53,14 @@ async def save_to_store(
     scheduled: bool = False,
     v2: V2Exporter = no_v2_export,
 ) -> Saved:
-    """Take a snapshot from a member, verify it, and store it."""
+    """Take a snapshot from a member, verify it, and store it as the store's keyring says."""
     await store.require_usable()
-    async with draft_in(store.drafts()) as draft:
-        manifest, verdict = await _take(connection, member, cluster, draft, clock)
+    with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
+        manifest, verdict = await _take(connection, member, cluster, drafts, clock)
         export = await v2(manifest)
         manifest = replace(manifest, scheduled=scheduled, v2=export.copy)
-        fresh = await keep_backup(store, manifest, draft.path, export.content)
+        manifest, v2_file = drafts.finished(manifest, export.content)
+        fresh = await keep_backup(store, manifest, drafts.stored.path, v2_file)
     where = f"{store.url}/{manifest.snapshot_name}"
     return Saved(manifest, where, verdict.notes, fresh, export.warnings, verdict.keys_compared)
 
@@ -83,31 +73,34 @@ async def save_to_file(
     clock: Clock,
     *,
     v2: V2Exporter = no_v2_export,
+    keyring: Keyring | None = None,
 ) -> Saved:
     """The same, to a file, with a manifest next to it. AlreadyThere if one of them exists."""
-    for path in (file, manifest_path(file), v2_path(file)):
+    sealing = (keyring or Keyring()).sealing()
+    v2_place = v2_path(file, is_encrypted=bool(sealing.recipients))
+    for path in (file, manifest_path(file), v2_place):
         if path.exists():
             raise AlreadyThere(
                 f"{path} already exists.",
                 why="Existing backups are never overwritten.",
                 remedy="Choose another name.",
             )
-    async with draft_in(file.absolute().parent) as draft:
-        manifest, verdict = await _take(connection, member, cluster, draft, clock)
+    with drafts_in(file.absolute().parent, sealing) as drafts:
+        manifest, verdict = await _take(connection, member, cluster, drafts, clock)
         export = await v2(manifest)
-        manifest = replace(manifest, v2=export.copy)
+        manifest, v2_file = drafts.finished(replace(manifest, v2=export.copy), export.content)
         try:
-            await asyncio.to_thread(give_name, draft.path, file.absolute())
+            await asyncio.to_thread(give_name, drafts.stored.path, file.absolute())
         except OSError as error:
-            raise _not_written(file, error) from None
+            raise not_written(file, error) from None
         try:
-            if export.content:
-                await asyncio.to_thread(write_private, v2_path(file), export.content)
+            if v2_file:
+                await asyncio.to_thread(write_private, v2_place, v2_file)
             await asyncio.to_thread(write_private, manifest_path(file), manifest_bytes(manifest))
         except OSError as error:
-            for path in (file, v2_path(file)):  # otherwise, this name could not be used again
+            for path in (file, v2_place):  # otherwise, this name could not be used again
                 path.unlink(missing_ok=True)
-            raise _not_written(file, error) from None
+            raise not_written(file, error) from None
     return Saved(manifest, str(file), verdict.notes, True, export.warnings, verdict.keys_compared)
 
 
@@ -115,14 +108,14 @@ async def _take(
     connection: ClusterConnection,
     member: str,
     cluster: str,
-    draft: Draft,
+    drafts: Drafts,
     clock: Clock,
 ) -> tuple[Manifest, Verdict]:
     taken_at, begun = clock.now(), clock.monotonic()
     endpoint = connection.endpoints[member]
     status = await connection.client().at(endpoint).maintenance.status(timeout=ANSWER_SECONDS)
     # The status was read before, so the snapshot must have at least its revision.
-    verdict = await _fetch_and_prove(connection, member, draft, status.revision)
+    verdict = await _fetch_and_prove(connection, member, drafts, status.revision)
     snapshot = verdict.snapshot
     if not verdict.sound or snapshot is None:
         raise ClusterFailed(
@@ -135,7 +128,7 @@ async def _take(
         member=member,
         revision=snapshot.current_revision,
         hash=snapshot.hash,
-        keys=await _count(connection, member, draft.path, snapshot.current_revision),
+        keys=await _count(connection, member, drafts.plain.path, snapshot.current_revision),
         size=verdict.size,
         sha256=verdict.sha256,
         taken_at=taken_at,
@@ -151,22 +144,24 @@ async def _take(
 async def _fetch_and_prove(
     connection: ClusterConnection,
     member: str,
-    draft: Draft,
+    drafts: Drafts,
     at_least: int,
 ) -> Verdict:
-    """Write the snapshot to `draft` and verify its pages meanwhile. Then compare its keys with
-    those of the member."""
-    arrival = Arrival()
+    """Write the snapshot to its draft, and verify and encrypt it meanwhile. Then compare its
+    keys with those of the member."""
+    arrival, draft = Arrival(), drafts.plain
+    encrypting = asyncio.create_task(asyncio.to_thread(drafts.encrypt, arrival))
     proving = asyncio.create_task(
         asyncio.to_thread(
             verify, draft.path, Expected(at_least=at_least), hash_keys=True, arrival=arrival
         )
     )
     try:
-        await _stream(connection, member, draft, arrival)
+        await _stream(connection, member, drafts, arrival)
     finally:
         arrival.end()
-        verdict = await proving
+        await asyncio.wait((proving, encrypting))  # both use the drafts
+        verdict, _ = await asyncio.gather(proving, encrypting)
     source = connection.client().at(connection.endpoints[member])
     return await compared_with(source, verdict, draft.path, arrival=arrival)
 
@@ -174,19 +169,20 @@ async def _fetch_and_prove(
 async def _stream(
     connection: ClusterConnection,
     member: str,
-    draft: Draft,
+    drafts: Drafts,
     arrival: Arrival,
 ) -> None:
-    """Write the member's snapshot to `draft`. The stream checks its SHA-256."""
+    """Write the member's snapshot to its draft. The stream checks its SHA-256."""
+    draft, is_temporary = drafts.plain, drafts.is_encrypted
     stream = connection.client().at(connection.endpoints[member]).maintenance.snapshot()
     try:
-        async with WriteBehind(draft.descriptor, arrival.came) as file:
+        async with WriteBehind(draft.descriptor, arrival.came, is_temporary=is_temporary) as file:
             async for chunk in stream:
                 arrival.expect(stream.total)
                 await file.write(chunk)
                 report(DownloadProgress(f"snapshot of {member}", stream.size, stream.total))
     except OSError as error:
-        raise _not_written(draft.path, error) from None
+        raise not_written(draft.path, error) from None
     checked = bytes.fromhex(stream.sha256)
     arrival.end(Trailer(stream.size, bytes.fromhex(stream.file_sha256), checked, checked))
 
@@ -206,28 +202,3 @@ async def _count(connection: ClusterConnection, member: str, draft: Path, revisi
 def count_offline(draft: Path) -> int:
     with BoltFile.open(draft) as database:
         return live_count(database)
-
-
-def _not_written(draft: Path, error: OSError) -> HostFailed:
-    full = error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-    what_helps = "Free some space there" if full else "Check this directory"
-    return HostFailed(
-        "this machine",
-        f"The snapshot could not be written to {draft.parent}.",
-        why=error.strerror or str(error),
-        remedy=f"{what_helps}, and run this again. Incomplete files are removed.",
-    )
-
-
-@asynccontextmanager
-async def draft_in(folder: Path | None) -> AsyncIterator[Draft]:
-    """A new temporary file that only its owner can read."""
-    try:
-        descriptor, name = tempfile.mkstemp(prefix=".etcdpilot-", suffix=".part", dir=folder)
-    except OSError as error:
-        raise _not_written((folder or Path(tempfile.gettempdir())) / "draft", error) from None
-    try:
-        yield Draft(Path(name), descriptor)
-    finally:
-        os.close(descriptor)
-        Path(name).unlink(missing_ok=True)

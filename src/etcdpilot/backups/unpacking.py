@@ -10,12 +10,13 @@ import tempfile
 import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.files.writing import NO_ROOM
-from etcdpilot.libs.archives.formats import HEAD, FileFormat, described, format_of
+from etcdpilot.libs.archives.formats import HEAD, FileFormat, described, format_of, is_age
 from etcdpilot.libs.salvage.places import find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest
@@ -27,6 +28,7 @@ ACCEPTED = (
     "Name a snapshot, a copy of member/snap/db or a data directory. It may be packed with gzip, xz, zstd, bzip2, "
     "zip or tar."
 )
+ANOTHER = "If it is a copy, fetch it again. Otherwise use another backup."
 UNCHECKED_VALUES = "A data directory has no checksum. Damage inside a value cannot be seen."
 
 
@@ -40,15 +42,16 @@ class BackupInput:
     manifest: Manifest | None = None
     notes: tuple[str, ...] = ()
     is_temporary: bool = False
+    keyring: Keyring = field(default_factory=Keyring)
 
 
 class NoSnapshot(Refused):
     """No snapshot can be made of the input. `fault` says so to `backup verify`."""
 
-    def __init__(self, what: str, fault: Fault, remedy: Advice) -> None:
+    def __init__(self, what: str, fault: Fault, remedy: Advice, name: str = "") -> None:
         why = re.sub(r"^(it|its|the)\b", lambda word: word[0].title(), f"{fault.what}.")
         super().__init__(f"{what} Nothing was changed.", why=why, remedy=remedy)
-        self.fault = fault
+        self.fault, self.name = fault, name
 
 
 @asynccontextmanager
@@ -70,6 +73,13 @@ async def unpacked(given: BackupInput, *, may_be_noise: bool = False) -> AsyncIt
     head = head_of(given.path)
     if head is None or format_of(head) is FileFormat.DATABASE:
         yield given
+    elif is_encrypted(given, head):
+        with private_folder(given.name) as folder:
+            plain = await decrypted(given, folder / "decrypted")
+            if is_age(head_of(plain.path) or b""):
+                raise unusable(given.name, "is encrypted twice: decrypt it first")
+            async with unpacked(replace(plain, manifest=None), may_be_noise=may_be_noise) as found:
+                yield replace(found, manifest=given.manifest)
     elif format_of(head) is not FileFormat.OTHER:
         with private_folder(given.name) as folder:
             yield await extracted(given, folder)
@@ -87,6 +97,46 @@ def head_of(path: Path) -> bytes | None:
             return file.read(HEAD)
     except OSError:
         return None
+
+
+def is_encrypted(given: BackupInput, head: bytes) -> bool:
+    """Also if its first bytes are damaged. The user may have decrypted it already."""
+    is_said_to_be = given.manifest is not None and given.manifest.encryption is not None
+    return is_age(head) or (is_said_to_be and format_of(head) is FileFormat.OTHER)
+
+
+async def decrypted(given: BackupInput, out: Path) -> BackupInput:
+    from etcdpilot.backups.decrypting import NeedsPassphrase, decrypt_file
+    from etcdpilot.libs.envelope.streams import NotOpened, WrongKey
+
+    identities, ended = given.keyring.identities(), threading.Event()
+    try:
+        with reading(given.name):
+            manifest = given.manifest
+            await asyncio.to_thread(decrypt_file, given.path, out, manifest, identities, ended)
+    except NeedsPassphrase as why:
+        raise NoSnapshot(
+            f"{given.name} cannot be decrypted.", Fault(FaultKind.NO_KEY, str(why)), ""
+        ) from None
+    except WrongKey:
+        raise no_key(given.name, given.manifest, has_keys=bool(identities)) from None
+    except NotOpened as why:
+        fault = Fault(FaultKind.CHANGED, str(why))
+        raise NoSnapshot(f"{given.name} is damaged.", fault, ANOTHER, given.name) from None
+    finally:
+        ended.set()
+    return replace(given, path=out, is_temporary=True)
+
+
+def no_key(name: str, manifest: Manifest | None, *, has_keys: bool) -> NoSnapshot:
+    why = "it was encrypted for other keys" if has_keys else "it is encrypted, and no key was given"
+    remedy = "Add --decrypt-with FILE to this command, with the private key"
+    if manifest is not None and manifest.encryption is not None:
+        keys = (f"\n    {each[:90]}" for each in manifest.encryption.recipients)
+        remedy += f" of one of these:{''.join(keys)}"
+    else:
+        remedy += "."
+    return NoSnapshot(f"{name} cannot be decrypted.", Fault(FaultKind.NO_KEY, why), remedy)
 
 
 async def extracted(given: BackupInput, folder: Path) -> BackupInput:
@@ -109,7 +159,7 @@ async def extracted(given: BackupInput, folder: Path) -> BackupInput:
         raise NoSnapshot(
             f"{given.name} cannot be unpacked.",
             Fault(kind, str(why)),
-            "If it is a copy, fetch it again. Otherwise use another backup.",
+            ANOTHER,
         ) from None
     finally:
         ended.set()

@@ -10,8 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.catalogue import v2_path
+from etcdpilot.backups.catalogue import stored_v2_size, v2_path
 from etcdpilot.backups.interface import NotThere, SnapshotStore, read_all
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.libs.snapshot.values import Manifest, V2Copy
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.etcd.v2_api import REMOVED
@@ -75,22 +76,33 @@ async def export_v2(
     return V2Export(copy, content, gaps_of(found))
 
 
-async def stored_v2_export(manifest: Manifest, place: SnapshotStore | Path) -> bytes:
+async def stored_v2_export(
+    manifest: Manifest, place: SnapshotStore | Path, keyring: Keyring
+) -> bytes:
     """`place`: the store of the backup, or its snapshot file. SpecError if the export is missing or
     was changed."""
     assert manifest.v2 is not None
-    name = str(v2_path(place)) if isinstance(place, Path) else manifest.v2_name
+    is_encrypted, most = manifest.encryption is not None, stored_v2_size(manifest)
+    name = manifest.v2_name
     try:
         if isinstance(place, Path):
-            content = await asyncio.to_thread(read_start, v2_path(place), manifest.v2.size + 1)
+            name = str(v2_path(place, is_encrypted=is_encrypted))
+            content = await asyncio.to_thread(read_start, Path(name), most + 1)
         else:
-            content = await read_all(place, name, manifest.v2.size)
+            content = await read_all(place, name, most)
     except (NotThere, FileNotFoundError):
         raise SpecError(f"{name}, the file with the v2 keys, is missing.") from None
     except OSError as error:
         raise SpecError(f"{name} cannot be read: {error.strerror}.") from None
     except SpecError:
         content = b""  # it is too long
+    if is_encrypted:
+        from etcdpilot.libs.envelope.streams import NotOpened, unsealed
+
+        try:
+            content = unsealed(content, keyring.identities(), manifest.v2.size)
+        except NotOpened as why:
+            raise SpecError(f"{name}, the file with the v2 keys, is unusable: {why}.") from None
     if hashlib.sha256(content).hexdigest() != manifest.v2.sha256:
         raise SpecError(f"{name}, the file with the v2 keys, differs from its manifest.")
     return content

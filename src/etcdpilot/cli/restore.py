@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import Finder
+from etcdpilot.console.backup_stores import Finder, with_keys
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.invocation import (
@@ -50,8 +50,9 @@ from etcdpilot.workflows.selected import SelectedCluster
     "url",
     envvar="ETCDPILOT_BACKUPS",
     default=None,
-    help="Where backups are: a directory, or s3://bucket/prefix.",
+    help="Where backups are: a directory, or a URL with s3://, gs:// or az://.",
 )
+@with_keys
 @LOST
 @click.option(
     "--without-checksum",
@@ -83,7 +84,8 @@ def restore(
     the backup.
 
     All members stop for a moment and start as a new cluster. The old data is renamed and stays on
-    the hosts. FILE may be compressed, an archive, or a data directory, whose WAL is applied.
+    the hosts. FILE may be encrypted, compressed, an archive, or a data directory, whose WAL is
+    applied.
 
     Without FILE, an interrupted restore continues. To bring back only some keys, see `kv
     export --backup`.

@@ -37,7 +37,7 @@ def state() -> None:
 @shared(FILE)
 @click.argument("target", metavar="FILE")
 def export(call: Invocation, target: str) -> None:
-    """Write the state directory of this cluster to FILE, encrypted with a passphrase.
+    """Write the state directory of this cluster to FILE, encrypted with age and a passphrase.
 
     The passphrase is asked for, or read from $ETCDPILOT_PASSPHRASE.
     """
@@ -75,8 +75,9 @@ def new_key(target: str | None) -> None:
     """Create a recovery key, and print its public key. Write this key into `backup.recovery-key` of
     the cluster file. Every backup then includes an encrypted copy of the state directory.
 
-    The private key is written to FILE. Without FILE, the key is derived from a passphrase. The
-    passphrase is asked for, or read from $ETCDPILOT_PASSPHRASE.
+    The private key is written to FILE. It is a key of age, so it also serves for
+    `backup.encrypt-to`. Without FILE, the key is derived from a passphrase. The passphrase is
+    asked for, or read from $ETCDPILOT_PASSPHRASE.
     """
     from etcdpilot.workflows.state_copies import new_recovery_key
 
@@ -84,7 +85,10 @@ def new_key(target: str | None) -> None:
     public = new_recovery_key(path, partial(passphrase, confirm=True))
     kept = "Keep the passphrase in a place that you can still reach if this machine is lost."
     if path is not None:
-        kept = f"{path} is the private key. Move it to a safe place, apart from this machine and from the backups."
+        kept = (
+            "To encrypt the backups themselves for it, list it below `backup.encrypt-to`.\n"
+            f"{path} is the private key. Move it to a safe place, apart from this machine and from the backups."
+        )
     click.echo(
         f"Add this public key to the cluster file. Backups then include the state directory, encrypted:\n"
         f"    backup: {{recovery-key: {public}}}\n{kept}"
@@ -94,7 +98,9 @@ def new_key(target: str | None) -> None:
 @state.command(name="take-over")
 @shared(FILE)
 @with_store
-@click.option("--key", metavar="FILE", default=None, help="The private recovery key.")
+@click.option(
+    "--key", "--decrypt-with", metavar="FILE", default=None, help="The private recovery key."
+)
 def take_over(call: Invocation, url: str | None, key: str | None) -> None:
     """Manage the cluster from this machine, because the old machine is lost.
 

@@ -109,8 +109,9 @@ def backup(section: Document | None) -> BackupSpec | None:
     if section is None:
         return None
     from etcdpilot.libs.snapshot.values import RetentionPolicy
-    from etcdpilot.model.spec.backups import BackupSpec, OnMembers
+    from etcdpilot.model.spec.backups import BackupKeys, BackupSpec, OnMembers, StoreSpec
 
+    copy = section["copy"]
     return BackupSpec(
         store=section["store"],
         options=tuple(section["options"].items()),
@@ -119,6 +120,10 @@ def backup(section: Document | None) -> BackupSpec | None:
         on_members=OnMembers(**section["on_members"]),
         scheduled=section["scheduled"],
         recovery_key=section["recovery_key"],
+        keys=BackupKeys(
+            tuple(section["encrypt_to"]), tuple(section["signed_by"]), section["local_key"]
+        ),
+        copy=copy and StoreSpec(copy["store"], tuple(copy["options"].items())),
     )
 
 

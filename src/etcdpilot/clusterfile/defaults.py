@@ -11,6 +11,7 @@ from typing import Any
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.auth import fill_auth
+from etcdpilot.clusterfile.backup_stores import StoreSection
 from etcdpilot.clusterfile.consumers import fill_consumers
 from etcdpilot.clusterfile.kubeadm import with_kubeadm_defaults
 from etcdpilot.clusterfile.logins import absolute_path as absolute_path
@@ -90,14 +91,16 @@ def use_this_machine(document: Document) -> None:
 def fill_backup(backup: schema.BackupSection, folder: str) -> Document:
     """The settings for backups. Paths on this machine are relative to the folder of the cluster
     file."""
-    files = {"credentials-file": backup.credentials_file, "ca-file": backup.ca_file}
-    options = {"endpoint": backup.endpoint, "region": backup.region}
+    second = backup.second
     own_backups = backup.on_members or schema.OnMembersSection()
     schedule = backup.schedule or "daily"
     return {
         "store": backup.store or "",
-        "options": {name: value for name, value in options.items() if value}
-        | {name: absolute_path(folder, path) for name, path in files.items() if path},
+        "options": store_options(backup, folder),
+        "copy": second and {"store": second.store, "options": store_options(second, folder)},
+        "encrypt_to": backup.encrypt_to or [],
+        "signed_by": backup.signed_by or [],
+        "local_key": backup.local_key is not False,
         "schedule": schedule,
         "scheduled": backup.schedule is not None,
         "recovery_key": backup.recovery_key or "",
@@ -109,6 +112,13 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> Document:
             "scheduled": backup.on_members is not None,
         },
     }
+
+
+def store_options(store: StoreSection, folder: str) -> dict[str, str]:
+    files = {"credentials-file": store.credentials_file, "ca-file": store.ca_file}
+    texts = {"endpoint": store.endpoint, "region": store.region, "account": store.account}
+    paths = {name: absolute_path(folder, path) for name, path in files.items() if path}
+    return {name: value for name, value in texts.items() if value} | paths
 
 
 def as_many(keep: schema.KeepSection | None, schedule: str) -> int | None:

@@ -40,7 +40,7 @@ WEB_ADDRESS = re.compile(
     r"(https?|file)://[A-Za-z0-9\[\]:._-]*(/[A-Za-z0-9._~+@=,{}-]*)*(\?[A-Za-z0-9._~+@=,&-]*)?"
 )
 STORE = re.compile(
-    r"(file:///|s3://)[A-Za-z0-9][A-Za-z0-9._@+-]*(/[A-Za-z0-9][A-Za-z0-9._@+-]*)*/?"
+    r"(file:///|s3://|gs://|az://)[A-Za-z0-9][A-Za-z0-9._@+-]*(/[A-Za-z0-9][A-Za-z0-9._@+-]*)*/?"
 )
 RELEASE = re.compile(r"v?[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}")
 PUBLISHED = "published"  # the digest is in the SHA256SUMS file next to the archive
@@ -343,7 +343,7 @@ def digest_or_published(text: str) -> str:
 def store(text: str) -> str:
     """Where snapshots go: `/srv/backup`, `file:///srv/backup`, `s3://bucket/prefix`."""
     text = f"file://{text}" if text.startswith("/") else text
-    rule = "write /path or s3://bucket/prefix; credentials are not allowed here"
+    rule = "write /path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix; credentials are not allowed here"
     return _matched(STORE, text, "a store", rule)
 
 
@@ -351,8 +351,23 @@ def schedule(text: str) -> str:
     return plain_schedule(text)
 
 
+def recipient(text: str) -> str:
+    from etcdpilot.libs.envelope.keys import plain_recipient
+
+    return plain_recipient(text)
+
+
+def signer(text: str) -> str:
+    from etcdpilot.libs.envelope.signatures import plain_signer
+
+    return plain_signer(text)
+
+
 def recovery_key(text: str) -> str:
-    """A public key of 32 bytes, with a salt of 16 behind it if it comes from a passphrase."""
+    """A recipient of age. Or a public key of 32 bytes, with a salt of 16 behind it if it comes from
+    a passphrase."""
+    if not RECOVERY_KEY.fullmatch(text) and text.lower().startswith(("age", "ssh-")):
+        return recipient(text)
     _matched(
         RECOVERY_KEY,
         text,

@@ -12,6 +12,13 @@ from pydantic import AfterValidator, BeforeValidator, Field
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.auth import AuthSection
+from etcdpilot.clusterfile.backup_stores import (
+    CopySection,
+    Recipients,
+    Signers,
+    StoreSection,
+    as_copy,
+)
 from etcdpilot.clusterfile.consumers import ConsumerSection
 from etcdpilot.clusterfile.pods import PodsSection
 from etcdpilot.clusterfile.sections import (
@@ -381,29 +388,27 @@ class OnMembersSection(Section):
     )
 
 
-class BackupSection(Section):
+class BackupSection(StoreSection):
     """Where backups go, how often they are taken, and which ones stay."""
 
-    store: Annotated[str, AfterValidator(fields.store)] | None = optional(
-        "file:///path or s3://bucket/prefix. Default: beside the cluster file, in the state "
-        "directory."
+    second: Annotated[CopySection, BeforeValidator(as_copy)] | None = Field(None, alias="copy")
+    encrypt_to: Recipients | None = optional(
+        "Public keys of age or SSH. Backups are then compressed, encrypted for these keys, and signed."
     )
-    endpoint: WebAddress | None = optional("Address of the object store, if it is not Amazon's.")
-    region: Word | None = optional("Region of the bucket.")
-    credentials_file: LocalPath | None = optional(
-        "Credentials in the format of the AWS tools. Default: $AWS_ACCESS_KEY_ID and "
-        "$AWS_SECRET_ACCESS_KEY."
+    local_key: Flag | None = optional(
+        "Encrypt backups also for a key in the state directory, so that restore drills run by themselves.",
+        True,
     )
-    ca_file: LocalPath | None = optional(
-        "CA certificate of the object store. Default: the authorities of the system."
+    signed_by: Signers | None = optional(
+        "Public keys of the machines whose backups are trusted. The first encrypted backup prints that of this machine."
     )
     schedule: Annotated[str, AfterValidator(fields.schedule)] | None = optional(
         "hourly, daily, weekly, or an interval such as 6h. To install the timer, run `etcdpilot backup schedule`."
     )
     keep: KeepSection | None = None
     recovery_key: Annotated[str, AfterValidator(fields.recovery_key)] | None = optional(
-        "Public key from `etcdpilot state new-key`. Each backup then includes an encrypted copy of the state directory. "
-        "If this machine is lost, another one can manage the cluster with this copy."
+        "Public key from `etcdpilot state new-key`, or one of age or SSH. Each backup then includes an encrypted copy "
+        "of the state directory. If this machine is lost, another one can manage the cluster with this copy."
     )
     on_members: OnMembersSection | None = None
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextvars import ContextVar
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -19,6 +21,7 @@ from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.backups.keyring import Keyring
     from etcdpilot.backups.unpacking import BackupInput
     from etcdpilot.libs.snapshot.bbolt import BoltFile
     from etcdpilot.libs.snapshot.values import Manifest
@@ -33,13 +36,45 @@ def store_option(name: str, other: str) -> Callable[[Callback], Callback]:
         envvar="ETCDPILOT_BACKUPS",
         default=None,
         metavar="PLACE",
-        help="Where backups are: a directory, or s3://bucket/prefix.  [default: the store in the cluster file, or the "
-        "state directory]",
+        help="Where backups are: a directory, or a URL with s3://, gs:// or az://.  [default: the store in the cluster "
+        "file, or the state directory]",
     )
 
 
 with_store = store_option("--from", "--to")
 with_target = store_option("--to", "--from")
+
+
+def remember_for_reading(ctx: click.Context, option: click.Parameter, value: Any) -> None:
+    """Until the command ends."""
+    if value and not ctx.resilient_parsing:
+        from etcdpilot.backups.keyring import KEY_FILES, WITHOUT_SIGNATURE
+
+        setting: ContextVar[Any] = KEY_FILES if option.multiple else WITHOUT_SIGNATURE
+        ctx.call_on_close(partial(setting.reset, setting.set(value)))
+
+
+without_signature = click.option(
+    "--without-signature",
+    is_flag=True,
+    expose_value=False,
+    callback=remember_for_reading,
+    help="Accept backups whose signature is missing, wrong, or of an unknown key.",
+)
+decrypt_with = click.option(
+    "--decrypt-with",
+    multiple=True,
+    type=click.Path(exists=True, dir_okay=False),
+    envvar="ETCDPILOT_DECRYPT_WITH",
+    expose_value=False,
+    callback=remember_for_reading,
+    help="Private key of age or SSH for encrypted backups.  [default: the key in the state directory]",
+)
+
+
+def with_keys(command: Callback) -> Callback:
+    """For every command that reads a backup."""
+    return decrypt_with(without_signature(command))
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,12 +89,10 @@ class BackupLocation:
 def find_where(
     file: str | None, state: str | None, url: str | None, *, needs_hosts: bool = False
 ) -> BackupLocation:
-    from etcdpilot.backups.opening import open_store
     from etcdpilot.workflows.backups import store_of
 
     chosen = select_cluster(file, state, needs_hosts=needs_hosts)
-    store = open_store(url) if url is not None else store_of(chosen.wanted, chosen.state)
-    return BackupLocation(store, chosen.wanted.name, chosen)
+    return BackupLocation(store_of(chosen.wanted, chosen.state, url), chosen.wanted.name, chosen)
 
 
 def other_folder(where: BackupLocation) -> Path | None:
@@ -75,7 +108,7 @@ def other_folder(where: BackupLocation) -> Path | None:
 def is_path(word: str) -> bool:
     """Whether a snapshot is named by its path, and not as a backup in the store."""
     path = Path(word)
-    is_file_name = path.exists() or (path.suffix == ".db" and "/" not in word)
+    is_file_name = path.exists() or (path.suffix in (".db", ".age") and "/" not in word)
     is_file_name |= path.suffix in (".gz", ".tgz", ".xz", ".zst", ".bz2", ".zip", ".tar")
     return word != "latest" and (is_file_name or word.startswith(("/", "./", "../")))
 
@@ -93,17 +126,32 @@ class Finder:
     def where(self) -> BackupLocation:
         return find_where(self.file, self.state, self.url)
 
+    def keyring(self) -> Keyring:
+        """That of the cluster. A file can also be read where there is no cluster file."""
+        from etcdpilot.backups.keyring import Keyring
+        from etcdpilot.workflows.backups import keyring_of
+
+        try:
+            chosen = select_cluster(self.file, self.state, needs_hosts=False)
+        except SpecError:
+            if self.file is not None:
+                raise
+            return Keyring()
+        return keyring_of(chosen.wanted, chosen.state)
+
     @asynccontextmanager
     async def snapshot(self, word: str, *, quiet: bool = False) -> AsyncIterator[BackupInput]:
         """As a plain file. Unless `quiet`, says on standard error how that was made."""
         from etcdpilot.backups.checking import snapshot_at, snapshot_named
 
-        if is_path(word):
-            opening = snapshot_at(Path(word), word)
-        else:
-            where = self.where
-            opening = snapshot_named(word, where.store, where.cluster)
-        async with opening as found:
+        async with AsyncExitStack() as stack:
+            if is_path(word):
+                found = await stack.enter_async_context(snapshot_at(Path(word), word, self.keyring))
+            else:
+                where = self.where
+                with naming_second_store(where):
+                    opening = snapshot_named(word, where.store, where.cluster)
+                    found = await stack.enter_async_context(opening)
             for note in () if quiet else found.notes:
                 click.echo(clean(f"{found.name}: {note}"), err=True)
             yield found
@@ -118,7 +166,31 @@ class Finder:
                 why="They are not in etcd's snapshots. etcdpilot keeps them in a file beside its own backups, if the "
                 "cluster serves that API.",
             )
-        return await stored_v2_export(manifest, Path(word) if is_path(word) else self.where.store)
+        place = Path(word) if is_path(word) else self.where.store
+        return await stored_v2_export(manifest, place, self.keyring())
+
+
+@contextmanager
+def naming_second_store(where: BackupLocation) -> Iterator[None]:
+    """It is not used without being asked for, because it may lack the newest backups."""
+    from etcdpilot.backups.checking import NoBackup
+    from etcdpilot.backups.interface import StoreFailed
+    from etcdpilot.backups.unpacking import NoSnapshot
+    from etcdpilot.libs.snapshot.values import FaultKind
+
+    try:
+        yield
+    except (StoreFailed, NoBackup, NoSnapshot) as error:
+        backup = where.chosen.wanted.backup
+        copy = backup.copy.store.rstrip("/") if backup and backup.copy else where.store.url
+        has_no_key = isinstance(error, NoSnapshot) and error.fault.kind is FaultKind.NO_KEY
+        if copy != where.store.url and not has_no_key:
+            error.advice = Remedy(
+                error.advice,
+                "To read from the second store, run this first:",
+                Command.shell("export ETCDPILOT_BACKUPS={}", copy),
+            )
+        raise
 
 
 @contextmanager

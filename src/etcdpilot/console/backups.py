@@ -51,7 +51,17 @@ def saved_text(saved: Saved) -> str:
         f"  verified: SHA-256, every page, {keys}",
     ]
     lines += [f"  {v2_text(manifest.v2)}"] if manifest.v2 else []
+    lines += [f"  {encryption_text(manifest)}"] if manifest.signature else []
+    lines += [f"  copied to {clean(saved.copy)}"] if saved.copy else []
     return "\n".join(lines + [f"! {clean(note)}" for note in saved.notes])
+
+
+def encryption_text(manifest: Manifest) -> str:
+    sealed = manifest.encryption
+    if sealed is None:
+        return "signed, but not encrypted"
+    keys = plural(len(sealed.recipients), "key")
+    return f"compressed to {size(sealed.size)}, encrypted for {keys}, signed"
 
 
 def v2_text(copy: V2Copy) -> str:
@@ -61,7 +71,7 @@ def v2_text(copy: V2Copy) -> str:
 
 def saved_document(saved: Saved) -> dict[str, Any]:
     return {
-        **fields_of(saved, "where", "fresh", "keys_compared", "notes", "warnings"),
+        **fields_of(saved, "where", "fresh", "keys_compared", "notes", "warnings", "copy"),
         "manifest": saved.manifest.to_json(),
     }
 
@@ -80,6 +90,10 @@ def backups_text(stored: StoredBackups, url: str) -> str:
         for name in stored.without_snapshot
     ]
     lines += [f"{mark(False)} {clean(name)}: {clean(why)}" for name, why in stored.unreadable]
+    lines += [
+        f"{mark(False)} {clean(manifest.name)}: not trusted, because {clean(why)}"
+        for manifest, why in stored.untrusted
+    ]
     return "\n".join(lines)
 
 
@@ -101,7 +115,7 @@ def _manifest_cells(manifest: Manifest) -> tuple[str, ...]:
         manifest.taken_at.strftime("%Y-%m-%d %H:%M:%S"),
         str(manifest.revision),
         str(manifest.keys),
-        size(manifest.size),
+        size(manifest.stored_size) + (", encrypted" if manifest.encryption else ""),
         manifest.member,
         manifest.etcd_version or "?",
         manifest.proved_at.strftime("%Y-%m-%d") if manifest.proved_at else "never",
@@ -115,6 +129,7 @@ def backups_document(stored: StoredBackups) -> dict[str, Any]:
         "without_manifest": list(stored.without_manifest),
         "without_snapshot": list(stored.without_snapshot),
         "unreadable": [{"name": name, "why": why} for name, why in stored.unreadable],
+        "untrusted": [{"name": manifest.name, "why": why} for manifest, why in stored.untrusted],
     }
 
 
@@ -287,6 +302,8 @@ def _summary_lines(database: BoltFile, manifest: Manifest | None) -> Iterator[st
     if manifest:
         when = f"{manifest.taken_at:%Y-%m-%d %H:%M:%S} UTC"
         yield clean(f"taken from {manifest.member} at {when}, etcd {manifest.etcd_version}")
+    if manifest and manifest.signature:
+        yield encryption_text(manifest)
     if manifest and manifest.v2:
         yield v2_text(manifest.v2)
     progress = tables.progress
@@ -391,7 +408,7 @@ def pruned_text(pruned: Pruned, *, done: bool) -> str:
         for each in reversed(pruned.kept)
     ]
     lines += gone_lines(pruned, "deleted" if done else "delete")
-    if not pruned.gone:
+    if not pruned.gone and not (pruned.copy and pruned.copy.gone):
         lines.append("No old backups to delete.")
     elif not done:
         lines.append("Nothing was deleted. To delete them, add --yes.")
@@ -400,7 +417,10 @@ def pruned_text(pruned: Pruned, *, done: bool) -> str:
 
 def gone_lines(pruned: Pruned, word: str) -> list[str]:
     lines = [f"  {word}  {clean(manifest.name)}" for manifest in pruned.gone]
-    return [*lines, f"! {ONLY_HIDDEN}"] if pruned.only_hidden else lines
+    lines += [f"! {ONLY_HIDDEN}"] if pruned.only_hidden else []
+    if pruned.copy is not None and pruned.copy.gone:
+        lines += [f"In the second store, {clean(pruned.copy.url)}:", *gone_lines(pruned.copy, word)]
+    return lines + [f"! {clean(warning)}" for warning in pruned.warnings]
 
 
 def pruned_document(pruned: Pruned, *, done: bool) -> dict[str, Any]:
@@ -410,6 +430,8 @@ def pruned_document(pruned: Pruned, *, done: bool) -> dict[str, Any]:
         ],
         "gone": [manifest.name for manifest in pruned.gone],
         "only_hidden": pruned.only_hidden,
+        "copy": pruned.copy and pruned_document(pruned.copy, done=done),
+        "warnings": list(pruned.warnings),
         "done": done,
     }
 

@@ -139,6 +139,9 @@ def weak_hardware(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
+LONGEST_COPY = timedelta(hours=6)  # after that, systemd has ended the timer's run
+
+
 def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
     found = evidence.desired.backups if evidence.desired else None
     if found is None:
@@ -172,6 +175,44 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding("BAK-003", Severity.WARNING, CLUSTER, missing.what, "", remedy)
 
 
+def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
+    found = evidence.desired.backups if evidence.desired else None
+    if found is None:
+        return
+    copy = found.copy
+    if copy is not None and copy.behind_since is not None:
+        lag = max(evidence.now - copy.behind_since, timedelta(0))
+        if copy.problem or lag > LONGEST_COPY:
+            yield Finding(
+                "BAK-007",
+                Severity.ERROR if lag > 2 * (found.wanted_every or lag) else Severity.WARNING,
+                CLUSTER,
+                f"The second store, {copy.store}, has lacked the newest backup for {in_words(lag)}.",
+                copy.problem or "The last copy was interrupted.",
+                "Take a backup, which also copies those that were missed: "
+                + Command("backup save"),
+            )
+    for url in found.unencrypted:
+        yield Finding(
+            "BAK-008",
+            Severity.WARNING,
+            CLUSTER,
+            f"The backups in {url} are not encrypted.",
+            "Whoever can read them there has all keys and values, also the secrets of Kubernetes.",
+            "Write a public key into `backup.encrypt-to` in the cluster file. To make one: "
+            + Command("state new-key FILE"),
+        )
+    if found.signers:
+        yield Finding(
+            "BAK-009",
+            Severity.WARNING,
+            CLUSTER,
+            "The key that signs the backups is not in the cluster file.",
+            "If this machine is lost, no other can tell them from forged ones.",
+            f"Add this below `backup`: signed-by: [{', '.join(found.signers)}]",
+        )
+
+
 def in_words(time: timedelta) -> str:
     """`6 hours`, or minutes if it is shorter than one."""
     seconds = round(time.total_seconds())
@@ -180,4 +221,4 @@ def in_words(time: timedelta) -> str:
 
 
 BEFORE_THE_FIRST_START = (not_built, refused, weak_hardware)
-RULES = (lost_data, refused, differs, backups, shared_zone, weak_hardware)
+RULES = (lost_data, refused, differs, backups, backup_stores, shared_zone, weak_hardware)

@@ -14,6 +14,21 @@ FLUSH_EVERY = 64 << 20
 MOST_BUFFERS = 512  # of one writev; the system allows 1024
 
 
+class FlushedFile:
+    """Appends, and flushes now and then. A file that `is_temporary` may never reach the disk."""
+
+    def __init__(self, descriptor: int, *, is_temporary: bool = False) -> None:
+        self._descriptor, self._is_temporary = descriptor, is_temporary
+        self.size = self._flushed = 0
+
+    def write(self, piece: list[bytes]) -> None:
+        _write_all(self._descriptor, piece)
+        self.size += sum(map(len, piece))
+        if not self._is_temporary and self.size - self._flushed >= FLUSH_EVERY:
+            os.fsync(self._descriptor)
+            self._flushed = self.size
+
+
 class WriteBehind:
     """`async with WriteBehind(descriptor) as file: await file.write(chunk)`. Keeps two pieces in
     memory at most, and raises OSError if writing fails. The file is emptied first, and stays open.
@@ -21,9 +36,15 @@ class WriteBehind:
     `written` is called, in the thread that writes, with the number of bytes in the file.
     """
 
-    def __init__(self, descriptor: int, written: Callable[[int], None] | None = None) -> None:
+    def __init__(
+        self,
+        descriptor: int,
+        written: Callable[[int], None] | None = None,
+        *,
+        is_temporary: bool = False,
+    ) -> None:
         self._descriptor, self._report = descriptor, written
-        self._done = self._flushed = 0
+        self._file = FlushedFile(descriptor, is_temporary=is_temporary)
         self._gathered: list[bytes] = []
         self._size = 0
         self._writing: asyncio.Future[None] | None = None
@@ -55,13 +76,9 @@ class WriteBehind:
         self._writing = asyncio.get_running_loop().run_in_executor(None, self._write, piece)
 
     def _write(self, piece: list[bytes]) -> None:
-        _write_all(self._descriptor, piece)
-        self._done += sum(map(len, piece))
+        self._file.write(piece)
         if self._report:
-            self._report(self._done)
-        if self._done - self._flushed >= FLUSH_EVERY:
-            os.fsync(self._descriptor)
-            self._flushed = self._done
+            self._report(self._file.size)
 
     async def _wait_for_writing(self) -> None:
         if self._writing is not None:

@@ -38,6 +38,7 @@ SECRET = InputKind(
     64 * KIB,
     "`password-file`, `--passphrase-file`, `$ETCDPILOT_CA_PASSPHRASE_FILE`, `state take-over --key`",
 )
+DECRYPTION_KEY = InputKind("a key file of age or SSH", 64 * KIB, "`--decrypt-with`")
 CREDENTIALS = InputKind("a credentials file", MIB, "`backup.credentials-file`")
 KUBECONFIG = InputKind("a kubeconfig", 4 * MIB, "`--kubeconfig`, `$KUBECONFIG`")
 BACKUP_MANIFEST = InputKind("the manifest of a backup", 4 * MIB, "beside a snapshot", 100)

@@ -1,15 +1,16 @@
 """Exports a state directory to one encrypted file, for another machine or as a backup.
 
-The file is a line that names the format, a salt, a nonce, and AES-256-GCM over a JSON object of
-names and contents. The key is scrypt's of the passphrase (2^17 rounds of 1 KiB blocks: 128 MiB,
-so that guessing is expensive). The first line and the salt are authenticated, too.
+The file is a JSON object of names and contents, encrypted with age and a passphrase.
+
+Exports of earlier releases are still read: a line that names the format, a salt, a nonce, and
+AES-256-GCM over that object. The key is scrypt's of the passphrase (2^17 rounds of 1 KiB blocks).
+The first line and the salt are authenticated, too.
 """
 
 from __future__ import annotations
 
 import base64
 import json
-import os
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
@@ -17,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.writing import write_private
+from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.state.declaring import Family, file_record
@@ -37,14 +39,14 @@ if TYPE_CHECKING:
 MAGIC = b"etcdpilot state 1\n"
 SALT, NONCE = 16, 12
 ROUNDS, BLOCKS = 1 << 17, 8
+WRONG = "The passphrase is wrong, or the file was changed."
 
 
 def export_state(state: StateFolder, passphrase: str) -> bytes:
     """The encrypted state directory. Raises SpecError if there is nothing to export."""
-    payload = payload_of(state)
-    head = MAGIC + os.urandom(SALT)
-    nonce = os.urandom(NONCE)
-    return head + nonce + cipher(passphrase, head).encrypt(nonce, payload, head)
+    from etcdpilot.libs.envelope.passphrases import with_passphrase
+
+    return with_passphrase(payload_of(state), passphrase)
 
 
 def payload_of(state: StateFolder) -> bytes:
@@ -86,6 +88,8 @@ def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
     passphrase is wrong."""
     from cryptography.exceptions import InvalidTag
 
+    if is_age(data):
+        return files_of(_decrypted(data, passphrase, where), where)
     begin = len(MAGIC) + SALT
     if not data.startswith(MAGIC) or len(data) <= begin + NONCE:
         raise SpecError(
@@ -94,18 +98,29 @@ def opened_export(data: bytes, passphrase: str, where: str) -> dict[str, bytes]:
         )
     head, nonce, sealed = data[:begin], data[begin : begin + NONCE], data[begin + NONCE :]
     try:
-        payload = json.loads(cipher(passphrase, head).decrypt(nonce, sealed, head))
+        payload = cipher(passphrase, head).decrypt(nonce, sealed, head)
     except InvalidTag:
-        raise SpecError(
-            f"The passphrase does not decrypt {where}.",
-            why="The passphrase is wrong, or the file was changed.",
-        ) from None
+        raise SpecError(f"The passphrase does not decrypt {where}.", why=WRONG) from None
     return files_of(payload, where)
 
 
-def files_of(payload: dict[str, str], where: str) -> dict[str, bytes]:
+def _decrypted(data: bytes, passphrase: str, where: str) -> bytes:
+    from etcdpilot.libs.envelope.passphrases import without_passphrase
+    from etcdpilot.libs.envelope.streams import NotOpened
+
+    try:
+        return without_passphrase(data, passphrase)
+    except NotOpened as error:
+        why = f"{str(error).capitalize()}."
+        raise SpecError(f"The passphrase does not decrypt {where}.", why=why) from None
+
+
+def files_of(payload: bytes, where: str) -> dict[str, bytes]:
     """SpecError for files that do not belong in a state directory."""
-    found = {name: base64.b64decode(text) for name, text in payload.items()}
+    try:
+        found = {name: base64.b64decode(text) for name, text in json.loads(payload).items()}
+    except (ValueError, TypeError, AttributeError, RecursionError):
+        raise SpecError(f"{where} does not contain a state directory.") from None
     if odd := [name for name in found if not is_exported(name)]:
         raise SpecError(
             f"{where} contains {odd[0]}, which does not belong in a state directory.",

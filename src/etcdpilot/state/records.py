@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,7 @@ from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.backups import LastBackup, LastCopy
 from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
@@ -78,6 +79,15 @@ class NotedSchedules:
     members: bool = False
     cron_line: str = ""  # as it was printed; whether it is in a crontab is not known
     cron_runs: bool = False  # it has started a run
+
+
+@dataclass(frozen=True, slots=True)
+class SigningKey:
+    """For the manifests of backups. Those from before `made_at` cannot be signed."""
+
+    private: str = field(repr=False)
+    public: str
+    made_at: datetime
 
 
 def damaged(path: Path | str, why: str) -> SpecError:
@@ -167,6 +177,13 @@ ROOT_PASSWORDS = Record[tuple[str, ...]](
 )
 LOGINS = Record("logins.json", KnownLogins, KnownLogins(), if_damaged=None)
 
+# ---- backups ----
+
+BACKUP_SIGNING = Record[SigningKey | None](
+    "backup-signing.json", SigningKey, None, if_damaged=damaged_record
+)
+BACKUP_KEY = file_record("backup-key.txt")  # decrypts them; in the format of `age-keygen`
+
 # ---- operations ----
 
 OPERATIONS = Record[tuple[OpenOperation, ...]](
@@ -186,6 +203,7 @@ REPLACED = Record[Mapping[str, str]]("replaced-members.json", dict[str, str], {}
 
 # The newest verified backup, so that `status` does not need to ask the store.
 LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_damaged=None)
+LAST_COPY = Note[LastCopy | None]("last-copy.json", LastCopy, None, if_damaged=None)
 # Times in seconds since 1970 and the bytes in use, oldest first.
 SIZES = Note[tuple[tuple[float, int], ...]](
     "sizes.json", tuple[tuple[float, int], ...], (), if_damaged=None

@@ -1,24 +1,29 @@
-"""Copies of the state directory that are encrypted to a public key (HPKE, RFC 9180).
+"""Copies of the state directory that are encrypted to a public key.
 
 They are stored with each backup. Making one needs no secret, so a timer can do it. Reading one
 needs the private key, which is a file, or is derived from a passphrase.
 
-The first line of a copy names the format and the generation of the machine that made it, so that
-copies of a machine that was replaced are recognised. It is authenticated.
+A copy for a key of age or SSH is a plain file of age. Keys from a passphrase, and those of earlier
+releases, use HPKE (RFC 9180). The first line of such a copy names the format and the generation of
+the machine that made it, so that copies of a machine that was replaced are recognised. It is
+authenticated.
 """
 
 from __future__ import annotations
 
 import base64
-import json
 import os
 import re
+from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import BLOCKS, ROUNDS, files_of, payload_of
+from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.records import CONTROLLER
 
 if TYPE_CHECKING:
@@ -28,14 +33,20 @@ if TYPE_CHECKING:
 MAGIC = b"etcdpilot state for a key 1 "
 HEAD = re.compile(rb"%b([0-9]{1,12})\n" % MAGIC)
 SALT, KEY = 16, 32
+OTHER_KEY = "This key does not belong to the recovery key in the cluster file."
 
 
 def new_key() -> tuple[str, str]:
     """A private key, and its public key for the cluster file; both as text."""
-    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+    from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 
-    key = X25519PrivateKey.generate()
-    return text_of(key.private_bytes_raw()), text_of(key.public_key().public_bytes_raw())
+    private = new_identity()
+    return private, public_key_of(private)
+
+
+def is_for_age(public: str) -> bool:
+    """The others are base64, of 44 or 64 characters."""
+    return public.startswith("ssh-") or (public.startswith("age1") and len(public) == 62)
 
 
 def key_of_passphrase(passphrase: str, salt: bytes = b"") -> tuple[str, str]:
@@ -50,12 +61,16 @@ def key_of_passphrase(passphrase: str, salt: bytes = b"") -> tuple[str, str]:
 
 
 def needs_passphrase(public: str) -> bool:
-    return len(base64.b64decode(public)) == KEY + SALT
+    return not is_for_age(public) and len(base64.b64decode(public)) == KEY + SALT
 
 
 def private_key_for(public: str, given: str) -> str:
     """The private key: `given` itself, or derived if it is a passphrase. SpecError if it does not
     belong to the public one."""
+    if is_for_age(public):
+        if not _opens(given, public):
+            raise SpecError(OTHER_KEY)
+        return given
     raw = base64.b64decode(public)
     if needs_passphrase(public):
         private, found = key_of_passphrase(given, raw[KEY:])
@@ -63,37 +78,70 @@ def private_key_for(public: str, given: str) -> str:
             raise SpecError("This is not the passphrase of the recovery key in the cluster file.")
         return private
     if text_of(loaded(given).public_key().public_bytes_raw()) != public:
-        raise SpecError("This key does not belong to the recovery key in the cluster file.")
+        raise SpecError(OTHER_KEY)
     return given
+
+
+def _opens(private: str, public: str) -> bool:
+    import pyrage
+
+    from etcdpilot.libs.envelope.keys import recipient_of
+
+    return _age_payload(pyrage.encrypt(b"", [recipient_of(public)]), private) is not None
+
+
+def _age_payload(copy: bytes, private: str) -> bytes | None:
+    import pyrage
+
+    from etcdpilot.libs.envelope.keys import identities_in
+
+    try:
+        return pyrage.decrypt(copy, identities_in(private))
+    except (pyrage.DecryptError, ValueError, OSError):
+        return None
 
 
 def seal_state(state: StateFolder, public: str) -> bytes:
     """SpecError when there is nothing to copy."""
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PublicKey
 
+    if is_for_age(public):
+        import pyrage
+
+        from etcdpilot.libs.envelope.keys import recipient_of
+
+        return pyrage.encrypt(payload_of(state), [recipient_of(public)])
     head = MAGIC + str(state.read(CONTROLLER).generation).encode() + b"\n"
     key = X25519PublicKey.from_public_bytes(base64.b64decode(public)[:KEY])
     return head + suite().encrypt(payload_of(state), key, info=head)
 
 
-def generation_of(copy: bytes) -> int:
-    """Of the machine that made the copy; -1 for another file."""
-    head = HEAD.match(copy)
-    return int(head[1]) if head else -1
+def generation_of(copy: bytes, private: str = "") -> int:
+    """Of the machine that made the copy; -1 for another file, or one that needs another key."""
+    if head := HEAD.match(copy):
+        return int(head[1])
+    try:
+        files = files_of(_age_payload(copy, private) or b"", "")
+    except SpecError:
+        return -1
+    return CONTROLLER.value_of(files.get(CONTROLLER.name), RecordPlaces(Path())).generation
 
 
 def open_copy(copy: bytes, private: str, where: str) -> dict[str, bytes]:
     """Names and contents; SpecError if the key does not open it, or if it was changed."""
     from cryptography.exceptions import InvalidTag
 
-    head, _, sealed = copy.partition(b"\n")
-    try:
-        payload = json.loads(suite().decrypt(sealed, loaded(private), info=head + b"\n"))
-    except (InvalidTag, ValueError):
+    if is_age(copy):
+        payload = _age_payload(copy, private)
+    else:
+        (head, _, sealed), payload = copy.partition(b"\n"), None
+        with suppress(InvalidTag, ValueError, SpecError):
+            payload = suite().decrypt(sealed, loaded(private), info=head + b"\n")
+    if payload is None:
         raise SpecError(
             f"The key does not decrypt {where}.",
             why="It was encrypted for another recovery key, or the file was changed.",
-        ) from None
+        )
     return files_of(payload, where)
 
 

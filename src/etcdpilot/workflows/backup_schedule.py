@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -120,8 +119,7 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
         why_overdue,
     )
     from etcdpilot.backups.saving import Saved
-    from etcdpilot.workflows.backups import note_verified, with_warnings
-    from etcdpilot.workflows.take_over import keep_state_copy
+    from etcdpilot.workflows.backups import completed, note_verified, with_signer, with_warnings
 
     wanted = on_members(context.wanted)
     kept = (await backups(store, context.wanted.name)).backups
@@ -150,10 +148,7 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
                 is_present=before is None,
             )
             if isinstance(result, Saved):
-                note = await keep_state_copy(
-                    context.wanted, context.state.root, store, result.manifest
-                )
-                result = replace(result, notes=(*result.notes, note)) if note else result
+                result = with_signer(await completed(result, context, store), context.wanted)
                 result = await with_warnings(result, context)
                 note_verified(context.state.root, result.manifest, result.where)
             yield result

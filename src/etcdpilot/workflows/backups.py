@@ -13,7 +13,7 @@ from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
@@ -26,6 +26,7 @@ from etcdpilot.state.schedules import note_scheduled_run
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.backups.keyring import Keyring
     from etcdpilot.backups.saving import Saved
     from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.planning.commands.retention import Kept
@@ -38,14 +39,58 @@ IN_USE = "in use"
 TEMPORARY = "drill"  # the folder and the name of the cluster in which a backup is tested
 
 
-def store_of(wanted: ClusterSpec, root: Path) -> SnapshotStore:
-    """The store of the cluster file, or the directory for backups in the state directory."""
+def keyring_of(wanted: ClusterSpec, root: Path) -> Keyring:
+    from etcdpilot.backups.keyring import Keyring
+
+    return Keyring.of(wanted, StateFolder(root))
+
+
+def store_of(wanted: ClusterSpec, root: Path, url: str | None = None) -> SnapshotStore:
+    """The store of the cluster file, or the directory for backups in the state directory, with the
+    cluster's keys. `url`: another one, which has the settings that the cluster file gives it."""
     from etcdpilot.backups.opening import open_store
 
-    backup = wanted.backup
-    if backup is not None and backup.store:
-        return open_store(backup.store, dict(backup.options))
-    return open_store(str(root / LOCAL_STORE))
+    known = wanted.backup.stores if wanted.backup else ()
+    if url is None:
+        url = (known[0].store if known else "") or str(root / LOCAL_STORE)
+    same = (each.options for each in known if each.store.rstrip("/") == url.rstrip("/"))
+    return open_store(url, dict(next(same, ())), keyring_of(wanted, root))
+
+
+def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:
+    """With the second store, if there is one."""
+    copy = wanted.backup.copy if wanted.backup else None
+    return (store_of(wanted, root), *((store_of(wanted, root, copy.store),) if copy else ()))
+
+
+def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> bool:
+    """Without opening that, whose credentials may be missing here."""
+    named = wanted.backup.store if wanted.backup else ""
+    return store.url == (named or (root / LOCAL_STORE).absolute().as_uri()).rstrip("/")
+
+
+async def completed(saved: Saved, context: ClusterContext, store: SnapshotStore) -> Saved:
+    """Add the copy of the state directory to a new backup, and copy both to the second store."""
+    from etcdpilot.workflows.backup_copies import with_copy
+    from etcdpilot.workflows.take_over import keep_state_copy
+
+    wanted, root = context.wanted, context.state.root
+    if note := await keep_state_copy(wanted, root, store, saved.manifest):
+        saved = replace(saved, notes=(*saved.notes, note))
+    if is_first_store(store, wanted, root):
+        saved = await with_copy(saved, wanted, context.state, store)
+    return saved
+
+
+def with_signer(saved: Saved, wanted: ClusterSpec) -> Saved:
+    signature, backup = saved.manifest.signature, wanted.backup
+    if signature is None or backup is None or signature.key in backup.keys.signed_by:
+        return saved
+    warning = (
+        "Other machines do not trust this backup until its signer is in the cluster file. Add this below `backup`:\n"
+        f"    signed-by: [{', '.join((*backup.keys.signed_by, signature.key))}]"
+    )
+    return replace(saved, warnings=(*saved.warnings, warning))
 
 
 def note_verified(root: Path, manifest: Manifest, where: str) -> None:
@@ -71,7 +116,6 @@ async def save(
     from etcdpilot.backups.v2_keys import v2_exporter
     from etcdpilot.model.errors import Busy
     from etcdpilot.workflows.opening import keep_assumed
-    from etcdpilot.workflows.take_over import keep_state_copy
 
     cluster, connection = context.wanted.name, context.connection
     source = member or await choose_source(connection)
@@ -80,12 +124,15 @@ async def save(
         keep_assumed(context, "backup save")
     v2 = v2_exporter(connection, context.wanted, context.hosts)
     if isinstance(place, Path):
-        return await save_to_file(connection, source, cluster, place, context.clock, v2=v2)
+        keyring = keyring_of(context.wanted, context.state.root)
+        saved = await save_to_file(
+            connection, source, cluster, place, context.clock, v2=v2, keyring=keyring
+        )
+        return with_signer(saved, context.wanted)
     saved = await save_to_store(
         connection, source, cluster, place, context.clock, scheduled=scheduled, v2=v2
     )
-    note = await keep_state_copy(context.wanted, context.state.root, place, saved.manifest)
-    return replace(saved, notes=(*saved.notes, note)) if note else saved
+    return with_signer(await completed(saved, context, place), context.wanted)
 
 
 async def with_warnings(saved: Saved, context: ClusterContext) -> Saved:
@@ -122,11 +169,15 @@ async def v2_left_out_of(chosen: SelectedCluster) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Pruned:
-    """`only_hidden`: the store keeps the deleted files as old versions."""
+    """`only_hidden`: the store keeps the deleted files as old versions. `copy`: the same for
+    the second store, whose URL is `url`."""
 
     kept: tuple[Kept, ...]
     gone: tuple[Manifest, ...]
     only_hidden: bool = False
+    url: str = ""
+    copy: Pruned | None = None
+    warnings: tuple[str, ...] = ()
 
 
 async def prune(
@@ -163,7 +214,7 @@ async def prune(
             gone.append(manifest)
             only_hidden |= protection.keeps_versions
     staying.sort(key=lambda each: each.manifest.taken_at, reverse=True)
-    return Pruned(tuple(staying), tuple(gone), only_hidden)
+    return Pruned(tuple(staying), tuple(gone), only_hidden, store.url)
 
 
 async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
@@ -266,7 +317,30 @@ async def prune_store(
             ),
         )
     every = policy is not None
-    return await prune(store, chosen.wanted.name, wanted, chosen.state, delete=delete, every=every)
+    return await prune_both(store, chosen.wanted, wanted, chosen.state, delete=delete, every=every)
+
+
+async def prune_both(
+    store: SnapshotStore,
+    wanted: ClusterSpec,
+    policy: RetentionPolicy,
+    root: Path,
+    *,
+    delete: bool,
+    every: bool = False,
+) -> Pruned:
+    """With the first store, the second one is pruned too. Each is judged by the backups that it
+    has, so one that lags behind loses none that it needs."""
+    pruned = await prune(store, wanted.name, policy, root, delete=delete, every=every)
+    if not (wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)):
+        return pruned
+    try:
+        second = store_of(wanted, root, wanted.backup.copy.store)
+        copy = await prune(second, wanted.name, policy, root, delete=delete, every=every)
+    except EtcdpilotError as error:
+        warning = f"The second store was not pruned. {error.what} {error.why}".strip()
+        return replace(pruned, warnings=(warning,))
+    return replace(pruned, copy=copy)
 
 
 async def take_backup(
@@ -294,4 +368,8 @@ def record_verdict(root: Path, store: SnapshotStore, manifest: Manifest, *, soun
     if sound:
         note_verified(root, manifest, f"{store.url}/{manifest.snapshot_name}")
     else:
-        forget_backup(StateFolder(root), manifest.name)
+        record_damage(root, manifest.name)
+
+
+def record_damage(root: Path, name: str) -> None:
+    forget_backup(StateFolder(root), name)

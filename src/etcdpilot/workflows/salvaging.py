@@ -6,14 +6,16 @@ import base64
 import fcntl
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TextIO
 
-from etcdpilot.backups.unpacking import BackupInput, require_sqlite, unpacked
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.unpacking import BackupInput, head_of, require_sqlite, unpacked
 from etcdpilot.files.writing import NO_ROOM, no_room
+from etcdpilot.libs.archives.formats import is_age
 from etcdpilot.libs.salvage.places import DataPlaces, find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.writing import unfinished_path
@@ -42,9 +44,14 @@ class SalvagedFile:
     first_doubtful: tuple[bytes, ...]
 
 
-async def salvage_unpacked(order: SalvageOrder) -> SalvagedFile:
+async def salvage_unpacked(
+    order: SalvageOrder, find_keyring: Callable[[], Keyring] = Keyring
+) -> SalvagedFile:
     """Its path may be compressed or an archive. Messages name that, and not the temporary copy."""
-    async with unpacked(BackupInput(order.path, str(order.path)), may_be_noise=True) as found:
+    given = BackupInput(order.path, str(order.path))
+    if is_age(head_of(order.path) or b""):
+        given = replace(given, keyring=find_keyring())
+    async with unpacked(given, may_be_noise=True) as found:
 
         def named(text: str) -> str:
             return text.replace(str(found.path), found.name)

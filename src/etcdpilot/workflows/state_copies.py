@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.files.reading import read_bytes, read_password
+from etcdpilot.files.reading import read_bytes, read_password, read_text
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.inputs import STATE_EXPORT
+from etcdpilot.model.inputs import DECRYPTION_KEY, STATE_EXPORT
 from etcdpilot.state import sealed_copy
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import export_state, import_state, opened_export
@@ -64,7 +64,7 @@ def new_recovery_key(path: Path | None, passphrase: Callable[[], str]) -> str:
     if path.exists():
         raise SpecError(f"{path} is already there.", remedy="Choose another file name.")
     private, public = sealed_copy.new_key()
-    write_private(path, f"{private}\n".encode())
+    write_private(path, private.encode())
     return public
 
 
@@ -77,4 +77,13 @@ def recovery_secret(public: str, key: str | None, passphrase: Callable[[], str])
             "The private recovery key is missing.",
             remedy=Remedy("Name its file:", Command("state take-over --key FILE", again=True)),
         )
-    return read_password(Path(key)).strip()
+    if not sealed_copy.is_for_age(public):
+        return read_password(Path(key)).strip()
+    from etcdpilot.libs.envelope.keys import identities_in
+
+    text = read_text(Path(key), DECRYPTION_KEY)
+    try:
+        identities_in(text)
+    except ValueError as error:
+        raise SpecError(f"{key} is not a recovery key.", why=str(error)) from None
+    return text

@@ -15,13 +15,13 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.status import Backups, Status
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.spec.backups import LastCopy, interval_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.observing.status import look_at_status
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import LAST_BACKUP
+from etcdpilot.state.records import BACKUP_SIGNING, LAST_BACKUP, LAST_COPY
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
 from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts
 
@@ -90,6 +90,9 @@ async def with_hosts_of(names: list[str], status: Status, context: ClusterContex
     )
 
 
+NEVER_COPIED = "No backup was copied to it from this machine yet."
+
+
 def known_backups(context: ClusterContext) -> Backups:
     """From the state directory: asking the store would take too long for `status`."""
     newest, backup = context.state.read(LAST_BACKUP), context.wanted.backup
@@ -97,10 +100,19 @@ def known_backups(context: ClusterContext) -> Backups:
     missing = tuple(missing_schedules(context.wanted, context.state))
     if backup is None:
         return Backups(newest, age, None, missing)
-    if only_members_back_up(context.wanted, context.state):
-        wanted_every = interval_of(backup.on_members.schedule)
-        return Backups(newest, age, wanted_every, missing, on_members=True)
-    return Backups(newest, age, interval_of(backup.schedule), missing)
+    on_members = only_members_back_up(context.wanted, context.state)
+    every = interval_of(backup.on_members.schedule if on_members else backup.schedule)
+    copy = None
+    if backup.copy is not None:
+        copy = context.state.read(LAST_COPY)
+        if copy is None or copy.store != backup.copy.store:
+            copy = LastCopy(backup.copy.store, newest.taken_at if newest else None, NEVER_COPIED)
+    remote = tuple(each.store for each in backup.stores if each.is_remote)
+    unencrypted = () if backup.keys.encrypt_to else remote
+    own, signers = context.state.read(BACKUP_SIGNING), backup.keys.signed_by
+    is_unknown = own is not None and own.public not in signers
+    signers = (*signers, own.public) if own is not None and is_unknown else ()
+    return Backups(newest, age, every, missing, on_members, copy, unencrypted, signers)
 
 
 async def health_of_cluster(context: ClusterContext) -> Health:

@@ -87,16 +87,14 @@ async def take_over(
 
 
 async def stored_copies(store: SnapshotStore, cluster: str) -> list[tuple[str, bytes]]:
-    """Names and contents, first those of the last machine that managed the cluster, the newest
-    first. One that was replaced may have gone on taking backups."""
+    """Names and contents."""
     from etcdpilot.backups.interface import read_all
 
     gate = asyncio.Semaphore(AT_ONCE)
 
-    async def read(name: str) -> tuple[int, str, bytes]:
+    async def read(name: str) -> tuple[str, bytes]:
         async with gate:
-            copy = await read_all(store, name, LARGEST)
-        return generation_of(copy), name, copy
+            return name, await read_all(store, name, LARGEST)
 
     names = [each.name for each in await store.list(f"{cluster}/") if may_be_a_copy(each)]
     copies = await asyncio.gather(*map(read, names))
@@ -105,7 +103,7 @@ async def stored_copies(store: SnapshotStore, cluster: str) -> list[tuple[str, b
             f"There is no copy of the state directory of {cluster} in {store.url}.",
             why="Backups contain one only if `backup: {recovery-key: …}` was in the cluster file when they were taken.",
         )
-    return [(name, copy) for _, name, copy in sorted(copies, reverse=True)]
+    return copies
 
 
 def may_be_a_copy(file: StoredFile) -> bool:
@@ -151,13 +149,15 @@ def newest_of_cluster(
     trusted: Sequence[bytes] = (),
     operator: str = "",
 ) -> tuple[str, dict[str, bytes]]:
-    """The first copy that the key opens, and that a machine has made which managed this cluster.
-    Others may be damaged, or for an earlier key. SpecError if there is none.
+    """The newest copy of the last machine that managed this cluster: one that was replaced may have
+    gone on taking backups. Others may be damaged, or for an earlier key.
+    SpecError if there is none.
 
     `trusted`: the authorities on each host. `operator`: the common name of etcdpilot, or empty.
     """
     problem: SpecError | None = None
-    for name, copy in copies:
+    ranked = ((generation_of(copy, private), name, copy) for name, copy in copies)
+    for _, name, copy in sorted(ranked, reverse=True):
         try:
             found = open_copy(copy, private, name)
             if not trusted or is_accepted(found, trusted, operator):

@@ -21,8 +21,9 @@ from etcdpilot.backups.catalogue import (
 )
 from etcdpilot.backups.checking import snapshot_named
 from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.encrypting import drafts_in
 from etcdpilot.backups.interface import AlreadyThere, StoreFailed, read_all
-from etcdpilot.backups.saving import draft_in
+from etcdpilot.backups.keyring import Sealing
 from etcdpilot.files.write_behind import WriteBehind
 from etcdpilot.hosts.snapshots import Receiver
 from etcdpilot.model.errors import EtcdpilotError
@@ -87,7 +88,8 @@ async def test_a_backup_is_written_through_no_link_that_somebody_else_has_made_m
     victim.write_text("root's")
     snapshot.write_text("theirs")
     store = DirectoryStore(tmp_path / "store")
-    async with draft_in(store.drafts()) as draft:
+    with drafts_in(store.drafts(), Sealing()) as drafts:
+        draft = drafts.stored
         received = Receiver(draft.descriptor)
         received(b"begun")
         draft.path.unlink()

@@ -8,7 +8,7 @@ import sys
 import click
 
 from etcdpilot.console import backups as views
-from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_store
+from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
@@ -16,6 +16,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 @click.command()
 @shared(FILE, OUTPUT)
 @with_store
+@with_keys
 @click.argument("before", metavar="FILE|NAME", shell_complete=complete_backups)
 @click.argument("after", metavar="FILE|NAME|latest", shell_complete=complete_backups)
 @click.option("--prefix", default="", help="Only keys with this prefix.")

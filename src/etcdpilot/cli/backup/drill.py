@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
-from etcdpilot.console.backup_stores import Finder, is_path, with_store
+from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_store
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.selecting import select_cluster
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 @click.command()
 @shared(FILE, OUTPUT)
 @with_store
+@with_keys
 @click.argument("name", metavar="[FILE|NAME|latest]", default="latest")
 @click.option(
     "--etcd",

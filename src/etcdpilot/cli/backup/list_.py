@@ -13,6 +13,7 @@ from etcdpilot.console.backup_stores import (
     find_where,
     other_folder,
     with_store,
+    without_signature,
 )
 from etcdpilot.console.invocation import (
     FILE,
@@ -25,6 +26,7 @@ from etcdpilot.console.invocation import (
 @click.command(name="list")
 @shared(FILE, OUTPUT)
 @with_store
+@without_signature
 def list_(call: Invocation, url: str | None) -> None:
     """List the cluster's backups from old to new, and incomplete ones.
 

@@ -9,7 +9,7 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import find_where, with_store
+from etcdpilot.console.backup_stores import find_where, with_store, without_signature
 from etcdpilot.console.invocation import (
     FILE,
     OUTPUT,
@@ -22,6 +22,7 @@ from etcdpilot.libs.snapshot.values import RetentionPolicy
 @click.command()
 @shared(FILE, OUTPUT)
 @with_store
+@without_signature
 @click.option(
     "--keep-last",
     "last",

@@ -7,7 +7,7 @@ import asyncio
 import click
 
 from etcdpilot.console import backups as views
-from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_store
+from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
@@ -15,6 +15,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 @click.command()
 @shared(FILE, OUTPUT)
 @with_store
+@with_keys
 @click.argument("name", metavar="FILE|NAME|latest", shell_complete=complete_backups)
 @click.option("--prefix", default="", help="Only keys with this prefix.")
 @click.option("--keys", is_flag=True, help="List the keys.")

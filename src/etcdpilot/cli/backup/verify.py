@@ -11,17 +11,20 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import shown
-from etcdpilot.console.backup_stores import Finder, is_path, with_store
+from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Manifest, Verdict
 from etcdpilot.model.errors import SpecError
 
+NOT_READ = (FaultKind.NOT_A_SNAPSHOT, FaultKind.NO_KEY, FaultKind.NOT_AUTHENTIC)
+
 
 @click.command()
 @shared(FILE, OUTPUT)
 @with_store
+@with_keys
 @click.argument("names", metavar="[FILE|NAME|latest]...", nargs=-1, shell_complete=complete_backups)
 @click.option(
     "--live",
@@ -39,7 +42,7 @@ def verify(
     """Verify snapshots. This does not need etcd. Without a name, all backups of the cluster are
     verified. Exits with 1 if one is damaged or cannot be read.
 
-    FILE may be compressed, an archive, a copy of member/snap/db or a data directory.
+    FILE may be encrypted, compressed, an archive, a copy of member/snap/db or a data directory.
     """
     expected = Expected(cluster_id=parse_cluster_id(cluster_id))
     finder = Finder(call.file, call.state, url)
@@ -63,6 +66,7 @@ async def verify_all(
         names = tuple(manifest.name for manifest in stored.backups)
         truncated = Fault(FaultKind.TRUNCATED, "its snapshot is missing or incomplete")
         incomplete += [(name, Verdict((truncated,))) for name in stored.without_snapshot]
+        names += tuple(manifest.name for manifest, _ in stored.untrusted)
         incomplete += [
             (name, Verdict((Fault(FaultKind.UNREADABLE, why),))) for name, why in stored.unreadable
         ]
@@ -73,7 +77,7 @@ async def verify_all(
 async def verify_one(finder: Finder, name: str, expected: Expected, *, live: bool) -> Verdict:
     from etcdpilot.backups.checking import judge, judge_against_cluster
     from etcdpilot.backups.unpacking import NoSnapshot
-    from etcdpilot.workflows.backups import record_verdict
+    from etcdpilot.workflows.backups import record_damage, record_verdict
 
     try:
         async with finder.snapshot(name, quiet=True) as snapshot:
@@ -86,7 +90,9 @@ async def verify_one(finder: Finder, name: str, expected: Expected, *, live: boo
                 verdict = await judge(snapshot, expected)
     except NoSnapshot as error:
         advice = " ".join(shown(error.advice).split())
-        was_read = error.fault.kind is not FaultKind.NOT_A_SNAPSHOT
+        was_read = error.fault.kind not in NOT_READ
+        if error.name and not is_path(name):
+            record_damage(finder.where.chosen.state, error.name)
         return Verdict((error.fault,), notes=(advice,) if advice else (), was_read=was_read)
     if snapshot.manifest is not None and not is_path(name) and not live:
         where = finder.where

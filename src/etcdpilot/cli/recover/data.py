@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents
+from etcdpilot.console.backup_stores import Finder, with_keys
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.recoveries import ACCEPT_DATA_LOSS, MEMBER, recover_cluster
 from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
@@ -58,6 +59,7 @@ NEW_FILE = click.Path(dir_okay=False, path_type=Path)
 @KEEP_REVISIONS
 @CONFIRMED
 @MEANT
+@with_keys
 @shared(EVENTS, DIFF)
 def data(
     call: Invocation,
@@ -122,11 +124,12 @@ def refuse_options(given: Mapping[str, object], why: str) -> None:
 
 
 async def to_file(call: Invocation, order: SalvageOrder, base: str | None) -> SalvagedFile:
-    from etcdpilot.console.backup_stores import Finder
     from etcdpilot.workflows.salvaging import salvage_unpacked
 
     finder = Finder(call.file, call.state, None)
     async with finder.snapshot(base) if base else nullcontext() as backup:
         if backup is not None and not backup.path.exists():
             raise SpecError(f"The snapshot {backup.name} does not exist.")
-        return await salvage_unpacked(replace(order, base=backup.path if backup else None))
+        return await salvage_unpacked(
+            replace(order, base=backup.path if backup else None), finder.keyring
+        )

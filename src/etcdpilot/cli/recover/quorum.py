@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from etcdpilot.console.backup_stores import with_keys
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, Invocation, shared
 from etcdpilot.console.recoveries import ACCEPT_DATA_LOSS, MEMBER, recover_cluster
 from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
@@ -17,6 +18,7 @@ from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
 @KEEP_REVISIONS
 @CONFIRMED
 @MEANT
+@with_keys
 @shared(EVENTS, DIFF)
 def quorum(
     call: Invocation,

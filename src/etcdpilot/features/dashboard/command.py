@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
+from etcdpilot.console.backup_stores import decrypt_with
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.console.invocation import (
     ENDPOINTS_ONLY,
@@ -55,6 +56,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Print a login link for the dashboard that runs already.",
 )
+@decrypt_with
 @shared(ENDPOINTS_ONLY)
 def dashboard(
     call: Invocation, files: tuple[str, ...], port: int | None, allow_changes: bool, new_link: bool

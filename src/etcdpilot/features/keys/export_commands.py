@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console import documents as document
+from etcdpilot.console.backup_stores import with_keys
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.selecting import Callback
 from etcdpilot.console.text import clean
@@ -39,6 +40,7 @@ def api_option(text: str) -> Callable[[Callback], Callback]:
     help="Read the keys from this backup, not from the cluster.",
     shell_complete=complete_backups,
 )
+@with_keys
 def export(
     where: KeyCluster,
     output: str,

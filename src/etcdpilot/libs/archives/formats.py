@@ -29,9 +29,10 @@ BEGINNINGS = {
     FileFormat.BZIP2: rb"BZh[1-9]",
     FileFormat.ZIP: rb"PK\x03\x04|PK\x05\x06",
 }
+AGE = rb"age-encryption\.org/|-----BEGIN AGE "
 # Each follows the name of a file. The packets of OpenPGP are those with a session key.
 OTHERS = {
-    rb"age-encryption\.org/|-----BEGIN AGE ": "is encrypted with age: decrypt it first",
+    AGE: "is encrypted with age: decrypt it first",
     rb"Salted__|U2FsdGVkX1": "is encrypted with OpenSSL: decrypt it first",
     rb"-----BEGIN PGP MESSAGE|[\x8c\xc3][\x04\x0d\x2e][\x04-\x06][\x01-\x0d]|\x84.\x03|\x85[\x00-\x04].\x03": (
         "is encrypted with GnuPG: decrypt it first"
@@ -56,6 +57,10 @@ def format_of(head: bytes) -> FileFormat:
             return each
     is_damaged = any(has_meta_page(head, size) or has_pages(head, size) for size in PAGE_SIZES)
     return FileFormat.DATABASE if is_damaged else FileFormat.OTHER
+
+
+def is_age(head: bytes) -> bool:
+    return re.match(AGE, head) is not None
 
 
 def has_meta_page(head: bytes, offset: int) -> bool:

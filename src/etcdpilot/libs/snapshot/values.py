@@ -15,6 +15,8 @@ from typing import Any
 from etcdpilot.libs.values import dataclass
 
 MANIFEST_FORMAT = 1
+ENCRYPTED_FORMAT = 2  # earlier releases must not take such a backup for a plain one
+SEALED = ".zst.age"
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +81,36 @@ class V2Copy:
         return cls(_whole(fields["keys"]), _whole(fields["size"]), _text(fields["sha256"]), *flags)
 
 
+@dataclass(frozen=True, slots=True)
+class Encryption:
+    """The stored file of a backup that was compressed with zstd, and then encrypted with age."""
+
+    size: int
+    sha256: str
+    recipients: tuple[str, ...]
+
+    def to_json(self) -> dict[str, Any]:
+        stored = {"size": self.size, "sha256": self.sha256, "recipients": list(self.recipients)}
+        return {"format": "age", "compression": "zstd", **stored}
+
+    @classmethod
+    def from_json(cls, fields: Any) -> Encryption:
+        if (fields["format"], fields["compression"]) != ("age", "zstd"):
+            raise ValueError("this version of etcdpilot does not know its encryption")
+        recipients = tuple(map(_text, fields["recipients"]))
+        return cls(_whole(fields["size"]), _text(fields["sha256"]), recipients)
+
+
+@dataclass(frozen=True, slots=True)
+class Signature:
+    """`key`: the public key of the signer. It proves nothing unless the reader knows that key."""
+
+    key: str
+    value: str
+
+
 V2_ENDING = ".v2.jsonl"
-UNUSED = (("encryption", None), ("change_log", None))  # in every manifest
+UNUSED = (("change_log", None),)  # in every manifest
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,19 +136,29 @@ class Manifest:
     scheduled: bool = False  # taken by a timer or cron, so that `keep` may delete it
     more: Mapping[str, Any] = field(default_factory=dict)
     v2: V2Copy | None = None  # if the cluster served the v2 API
+    encryption: Encryption | None = None
+    signature: Signature | None = None
+
+    @property
+    def stored_size(self) -> int:
+        return self.encryption.size if self.encryption else self.size
+
+    @property
+    def stored_sha256(self) -> str:
+        return self.encryption.sha256 if self.encryption else self.sha256
 
     @property
     def name(self) -> str:
         """`<cluster>/<taken-at>-<revision>-<eight digits of the SHA-256>`, without ending.
 
         With these digits, two snapshots of the same second have different names, unless their
-        content is equal.
+        stored content is equal.
         """
-        return f"{self.cluster}/{stamp(self.taken_at)}-{self.revision}-{self.sha256[:8]}"
+        return f"{self.cluster}/{stamp(self.taken_at)}-{self.revision}-{self.stored_sha256[:8]}"
 
     @property
     def snapshot_name(self) -> str:
-        return f"{self.name}.db"
+        return f"{self.name}.db{SEALED if self.encryption else ''}"
 
     @property
     def manifest_name(self) -> str:
@@ -131,7 +171,7 @@ class Manifest:
 
     @property
     def v2_name(self) -> str:
-        return self.name + V2_ENDING
+        return self.name + V2_ENDING + (SEALED if self.encryption else "")
 
     @property
     def is_collected(self) -> bool:
@@ -143,9 +183,9 @@ class Manifest:
 
     def to_json(self) -> dict[str, Any]:
         """One flat document; identities in hex, times in UTC, durations in seconds."""
-        keys = self.hash_of_keys
+        keys, signed = self.hash_of_keys, self.signature
         return {
-            "encryption": None,  # the file is as etcd wrote it
+            "encryption": self.encryption and self.encryption.to_json(),
             "change_log": None,  # no changes are stored after it
             **self.more,
             "format": self.format,
@@ -166,7 +206,13 @@ class Manifest:
             "proved_at": self.proved_at and self.proved_at.astimezone(UTC).isoformat(),
             "scheduled": self.scheduled,
             **({"v2": self.v2.to_json()} if self.v2 else {}),
+            **({"signature": {"key": signed.key, "value": signed.value}} if signed else {}),
         }
+
+    def signed_fields(self) -> dict[str, Any]:
+        """All but the time of the last drill, which a machine without the key may write. A field
+        that is added to `to_json` must be left out while it is unused, or old signatures break."""
+        return {x: y for x, y in self.to_json().items() if x not in ("signature", "proved_at")}
 
     @classmethod
     def from_json(cls, document: Any) -> Manifest:
@@ -188,7 +234,12 @@ class Manifest:
             fields.pop("cluster_id"),
             fields.pop("proved_at", None),
         )
+        sealed, signed = fields.pop("encryption", None), fields.pop("signature", None)
         return cls(
+            encryption=None if sealed is None else Encryption.from_json(sealed),
+            signature=None
+            if signed is None
+            else Signature(_text(signed["key"]), _text(signed["value"])),
             cluster=_text(fields.pop("cluster")),
             member=_text(fields.pop("member")),
             revision=_whole(fields.pop("revision")),
@@ -228,6 +279,8 @@ class FaultKind(Enum):
     OLDER = "older"  # its revision is below what was asked for
     KEYS_DIFFER = "keys differ"  # its keys are not those of the cluster at that revision
     V2_KEYS = "v2 keys"  # their file beside the snapshot is missing or was changed
+    NO_KEY = "no key"  # it is encrypted, and no given key opens it
+    NOT_AUTHENTIC = "not authentic"  # its signature is missing, wrong, or of an unknown key
 
 
 @dataclass(frozen=True, slots=True)

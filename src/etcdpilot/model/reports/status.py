@@ -11,7 +11,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.backups import LastBackup, LastCopy
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.unreachable import NoAnswer
 
@@ -79,6 +79,9 @@ class Backups:
     wanted_every: timedelta | None  # None: not in the cluster file
     missing_schedules: tuple[MissingSchedule, ...] = ()
     on_members: bool = False  # only the members take backups, and this machine collects them
+    copy: LastCopy | None = None  # if there is a second store
+    unencrypted: tuple[str, ...] = ()  # the URLs of remote stores that get plain backups
+    signers: tuple[str, ...] = ()  # what `signed-by` should be, if it lacks this machine's key
 
     @property
     def command(self) -> str:

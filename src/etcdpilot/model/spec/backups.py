@@ -44,11 +44,34 @@ class OnMembers:
 
 
 @dataclass(frozen=True, slots=True)
+class BackupKeys:
+    """Public keys. `local_key`: a key in the state directory can decrypt new backups too."""
+
+    encrypt_to: tuple[str, ...] = ()
+    signed_by: tuple[str, ...] = ()
+    local_key: bool = True
+
+    @property
+    def wants_signatures(self) -> bool:
+        return bool(self.encrypt_to or self.signed_by)
+
+
+@dataclass(frozen=True, slots=True)
+class StoreSpec:
+    store: str
+    options: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def is_remote(self) -> bool:
+        return "://" in self.store and not self.store.startswith("file://")
+
+
+@dataclass(frozen=True, slots=True)
 class BackupSpec:
     """`options` belong to an object store (endpoint, region, credentials-file, ca-file); paths in
     them are absolute."""
 
-    store: str  # /path, file:///path or s3://bucket/prefix; empty: beside the state of the cluster
+    store: str  # /path, file:///path or the URL of a bucket; empty: beside the state of the cluster
     options: tuple[tuple[str, str], ...] = ()
     schedule: str = DAILY  # hourly, daily, weekly, or an interval such as 6h
     keep: RetentionPolicy | None = None  # None: all of them
@@ -57,6 +80,21 @@ class BackupSpec:
     scheduled: bool = False
     # each backup includes the state directory, encrypted to this public key; empty: it does not
     recovery_key: str = ""
+    keys: BackupKeys = BackupKeys()
+    copy: StoreSpec | None = None  # the second store
+
+    @property
+    def stores(self) -> tuple[StoreSpec, ...]:
+        return (StoreSpec(self.store, self.options), *((self.copy,) if self.copy else ()))
+
+
+@dataclass(frozen=True, slots=True)
+class LastCopy:
+    """The second store, from the state directory. `problem`: why the last copy failed."""
+
+    store: str
+    behind_since: datetime | None = None  # None: it has the last backup of the first store
+    problem: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -86,12 +86,11 @@ def writable(chosen: SelectedCluster) -> list[str]:
     """The state directory, the cluster file's, the store, temporary files, and where certificates
     of clients are renewed."""
     from etcdpilot.state.clients import issued_clients
-    from etcdpilot.workflows.backups import store_of
+    from etcdpilot.workflows.backups import stores_of
 
     folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
-    url = store_of(chosen.wanted, chosen.state.absolute()).url
-    if url.startswith("file://"):
-        folders.append(url.removeprefix("file://"))
+    urls = (store.url for store in stores_of(chosen.wanted, chosen.state.absolute()))
+    folders += [url.removeprefix("file://") for url in urls if url.startswith("file://")]
     folders += [client.directory for client in issued_clients(StateFolder(chosen.state))]
     return list(dict.fromkeys(folders))
 

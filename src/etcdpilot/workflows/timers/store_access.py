@@ -20,18 +20,18 @@ def is_secret(name: str) -> bool:
 def store_variables(wanted: ClusterSpec, environment: Mapping[str, str]) -> dict[str, str]:
     """Endpoint, region and role, and the keys unless they are in a file."""
     names: list[str] = []
-    backup = wanted.backup
-    if backup is not None and (provider := provider_of(backup.store)):
-        names += () if "credentials-file" in dict(backup.options) else provider.secrets
-        names += provider.settings
+    for each in wanted.backup.stores if wanted.backup else ():
+        if provider := provider_of(each.store):
+            names += () if "credentials-file" in dict(each.options) else provider.secrets
+            names += provider.settings
     return {name: environment[name] for name in names if environment.get(name)}
 
 
 async def require_store_credentials(wanted: ClusterSpec, root: Path) -> None:
     """SpecError if there are no keys, and no role gives any."""
     from etcdpilot.backups.object_store import ObjectStore
-    from etcdpilot.workflows.backups import store_of
+    from etcdpilot.workflows.backups import stores_of
 
-    store = store_of(wanted, root)
-    if isinstance(store, ObjectStore):
-        await store.require_credentials()
+    for store in stores_of(wanted, root):
+        if isinstance(store, ObjectStore):
+            await store.require_credentials()

@@ -62,13 +62,13 @@ async def plan(context: ClusterContext) -> None:
 
 async def write_to_store(cluster: MaintainedCluster) -> None:
     from etcdpilot.backups.interface import FileLocked
-    from etcdpilot.workflows.backups import store_of
+    from etcdpilot.workflows.backups import stores_of
 
-    store = store_of(cluster.wanted, cluster.root)
     name = f"{cluster.wanted.name}/write-test-{secrets.token_hex(8)}"
-    await store.put(name, b"etcdpilot deletes this file at once\n")
-    with suppress(FileLocked):  # it is small, and not taken for a backup
-        await store.delete(name)
+    for store in stores_of(cluster.wanted, cluster.root):
+        await store.put(name, b"etcdpilot deletes this file at once\n")
+        with suppress(FileLocked):  # it is small, and not taken for a backup
+            await store.delete(name)
 
 
 async def read_keys(cluster: MaintainedCluster) -> None:

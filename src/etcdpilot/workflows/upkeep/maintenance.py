@@ -126,7 +126,7 @@ async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
 
 
 async def back_up(cluster: MaintainedCluster) -> TaskResult:
-    from etcdpilot.workflows.backups import note_verified, prune, save, store_of
+    from etcdpilot.workflows.backups import note_verified, prune_both, save, store_of
 
     wanted, store = cluster.wanted, store_of(cluster.wanted, cluster.root)
     async with cluster.opened() as context:
@@ -135,10 +135,12 @@ async def back_up(cluster: MaintainedCluster) -> TaskResult:
     text = (
         f"{saved.manifest.name} from {saved.manifest.member}, {saved.manifest.keys} keys, verified"
     )
+    warnings = saved.warnings
     if wanted.backup is not None and wanted.backup.keep is not None:
-        pruned = await prune(store, wanted.name, wanted.backup.keep, cluster.root, delete=True)
+        pruned = await prune_both(store, wanted, wanted.backup.keep, cluster.root, delete=True)
         text += f"; {len(pruned.gone)} old ones deleted" if pruned.gone else ""
-    return done(Task.BACKUP, ". ".join((text, *saved.warnings)))
+        warnings += pruned.warnings
+    return done(Task.BACKUP, ". ".join((text, *warnings)))
 
 
 async def defragment(cluster: MaintainedCluster) -> TaskResult:
@@ -173,6 +175,10 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     from etcdpilot.workflows.backups import restore_as_test, store_of
 
     store = store_of(cluster.wanted, cluster.root)
+    if store.keyring.settings.encrypt_to and not store.keyring.identities():
+        by_hand = Command("backup drill --decrypt-with FILE")
+        skipped = "This machine has no key to decrypt a backup. Test one by hand: " + by_hand
+        return TaskResult(Task.TEST_RESTORE, Outcome.WAITING, skipped)
     async with snapshot_named("latest", store, cluster.wanted.name) as backup:
         manifest, place = backup.manifest, (cluster.wanted, cluster.root)
         assert manifest is not None

@@ -1,0 +1,104 @@
+"""The keys with which the backups of one cluster are encrypted, signed, checked and decrypted.
+
+Public keys are in the cluster file. The state directory has the signing key and, unless the cluster
+file forbids it, a key that decrypts, so that timers can test restores. Both are made when they are
+first needed.
+"""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.files.reading import read_text
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import DECRYPTION_KEY
+from etcdpilot.model.spec.backups import BackupKeys
+from etcdpilot.state.directory import LockedState, StateFolder
+from etcdpilot.state.records import BACKUP_KEY, BACKUP_SIGNING, SigningKey, damaged
+
+if TYPE_CHECKING:
+    from etcdpilot.libs.envelope.keys import AgeIdentity
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+# From the command line. They hold for every backup that the command reads, wherever it finds one.
+KEY_FILES: ContextVar[tuple[str, ...]] = ContextVar("key_files", default=())
+WITHOUT_SIGNATURE: ContextVar[bool] = ContextVar("without_signature", default=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Sealing:
+    """What a new backup gets. Without `recipients`, it stays plain."""
+
+    recipients: tuple[str, ...] = ()
+    signer: SigningKey | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Keyring:
+    """`state`: None without a cluster file."""
+
+    settings: BackupKeys = field(default_factory=BackupKeys)
+    state: StateFolder | None = None
+
+    @classmethod
+    def of(cls, wanted: ClusterSpec, state: StateFolder) -> Keyring:
+        return cls(wanted.backup.keys if wanted.backup else BackupKeys(), state)
+
+    def signing_key(self) -> SigningKey | None:
+        return self.state.read(BACKUP_SIGNING) if self.state else None
+
+    def sealing(self) -> Sealing:
+        """Makes the keys that are missing, which takes the lock for a moment."""
+        settings = self.settings
+        has_local_key = bool(settings.encrypt_to) and settings.local_key
+        if self.state is not None and settings.wants_signatures:
+            self._complete(self.state, has_local_key=has_local_key)
+        own = (self._local_recipient(),) if has_local_key and self.state else ()
+        return Sealing(tuple(dict.fromkeys((*settings.encrypt_to, *own))), self.signing_key())
+
+    def identities(self) -> list[AgeIdentity]:
+        """Those of --decrypt-with, and that of the state directory. SpecError for a wrong file."""
+        from etcdpilot.libs.envelope.keys import identities_in
+
+        texts = {file: read_text(Path(file), DECRYPTION_KEY) for file in KEY_FILES.get()}
+        if self.state is not None and (own := self.state.read(BACKUP_KEY)):
+            texts[self.state.places.of(BACKUP_KEY.name)] = own.decode(errors="replace")
+        found: list[AgeIdentity] = []
+        for name, text in texts.items():
+            try:
+                found += identities_in(text)
+            except ValueError as error:
+                if name in KEY_FILES.get() or not found:
+                    raise SpecError(f"{name} cannot be used as a key.", why=str(error)) from None
+        return found
+
+    def _local_recipient(self) -> str:
+        from etcdpilot.libs.envelope.keys import public_key_of
+
+        assert self.state is not None
+        try:
+            return public_key_of((self.state.read(BACKUP_KEY) or b"").decode())
+        except ValueError as error:
+            raise damaged(self.state.places.of(BACKUP_KEY.name), str(error)) from None
+
+    @staticmethod
+    def _complete(state: StateFolder, *, has_local_key: bool) -> None:
+        from etcdpilot.libs.envelope.keys import new_identity
+        from etcdpilot.libs.envelope.signatures import new_signing_key
+        from etcdpilot.state.lock import locked
+
+        if state.read(BACKUP_SIGNING) and (not has_local_key or state.read(BACKUP_KEY)):
+            return
+        now = datetime.now(UTC)
+        is_held = isinstance(state, LockedState)
+        with nullcontext(state) if is_held else locked(state, "backup save", now) as held:
+            assert isinstance(held, LockedState)
+            if has_local_key and not held.read(BACKUP_KEY):
+                held.write(BACKUP_KEY, new_identity().encode())
+            if not held.read(BACKUP_SIGNING):
+                held.write(BACKUP_SIGNING, SigningKey(*new_signing_key(), now))

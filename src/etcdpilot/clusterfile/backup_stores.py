@@ -1,0 +1,53 @@
+"""The keys of a cluster file that say where backups are stored, and how they are protected."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+from pydantic import AfterValidator, BeforeValidator, Field
+
+from etcdpilot.clusterfile import fields
+from etcdpilot.clusterfile.sections import LocalPath, Section, WebAddress, Word, optional
+
+Store = Annotated[str, AfterValidator(fields.store)]
+
+
+def as_list(value: Any) -> Any:
+    return [value] if isinstance(value, str) else value
+
+
+Recipients = Annotated[
+    list[Annotated[str, AfterValidator(fields.recipient)]],
+    Field(min_length=1, max_length=100),
+    BeforeValidator(as_list),
+]
+Signers = Annotated[list[Annotated[str, AfterValidator(fields.signer)]], BeforeValidator(as_list)]
+
+
+class StoreSection(Section):
+    store: Store | None = optional(
+        "file:///path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Default: beside the cluster "
+        "file, in the state directory."
+    )
+    endpoint: WebAddress | None = optional(
+        "Address of the object store, if it is not the usual one."
+    )
+    region: Word | None = optional("Region of an S3 bucket.")
+    account: Word | None = optional("Storage account of an Azure container.")
+    credentials_file: LocalPath | None = optional(
+        "For S3, a file in the format of the AWS tools. For Google, the key of a service account. For Azure, a "
+        "connection string. Default: the provider's environment variables, or else the role of the pod or machine."
+    )
+    ca_file: LocalPath | None = optional(
+        "CA certificate of the object store. Default: the authorities of the system."
+    )
+
+
+class CopySection(StoreSection):
+    """A second store, which gets a copy of each backup."""
+
+    store: Store = Field(description="Its path or URL, as in `backup.store`.")
+
+
+def as_copy(value: Any) -> Any:
+    return {"store": value} if isinstance(value, str) else value

@@ -1,0 +1,101 @@
+"""Keys of age, and SSH keys in their place, as text."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+import pyrage
+
+AgeIdentity = pyrage.x25519.Identity | pyrage.ssh.Identity
+AgeRecipient = pyrage.x25519.Recipient | pyrage.ssh.Recipient
+SECRET = "AGE-SECRET-KEY-1"
+SSH_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?-----END [A-Z ]+-----", re.DOTALL)
+
+
+def new_identity() -> str:
+    """The text of a key file, as `age-keygen` writes it."""
+    identity = pyrage.x25519.Identity.generate()
+    return f"# public key: {identity.to_public()}\n{identity}\n"
+
+
+def public_key_of(text: str) -> str:
+    """Of the first key of age in such a file. ValueError if there is none."""
+    for identity in identities_in(text):
+        if isinstance(identity, pyrage.x25519.Identity):
+            return str(identity.to_public())
+    raise ValueError("It has no key of age.")
+
+
+def plain_recipient(text: str) -> str:
+    """Without the comment of an SSH key. ValueError, which never repeats a private key."""
+    if SECRET in text.upper() or "PRIVATE KEY" in text:
+        raise ValueError("this is a private key; write its public key, and keep this one secret")
+    plain = " ".join(text.split()[:2]) if text.lstrip().startswith("ssh-") else text.strip()
+    recipient_of(plain)
+    return plain
+
+
+def recipient_of(text: str) -> AgeRecipient:
+    try:
+        if text.startswith("ssh-"):
+            return pyrage.ssh.Recipient.from_str(text)
+        return pyrage.x25519.Recipient.from_str(text)
+    except pyrage.RecipientError:
+        raise ValueError(
+            f"{text[:70]!a} is not a public key for age, or it has a typing error; write age1…, "
+            "ssh-ed25519 … or ssh-rsa …"
+        ) from None
+
+
+def recipients_of(texts: Iterable[str]) -> list[AgeRecipient]:
+    return [recipient_of(text) for text in texts]
+
+
+def identities_in(text: str) -> list[AgeIdentity]:
+    """All private keys in a file. ValueError with a sentence that repeats nothing of it."""
+    lines = [line.strip() for line in text.splitlines()]
+    found: list[AgeIdentity] = [_ssh_identity(each) for each in SSH_KEY.findall("\n".join(lines))]
+    for number, line in enumerate(lines, 1):
+        if line.upper().startswith(SECRET):
+            try:
+                found.append(pyrage.x25519.Identity.from_str(line.upper()))
+            except pyrage.IdentityError:
+                raise ValueError(f"The key in line {number} is incomplete or changed.") from None
+    if not found:
+        raise ValueError(_why_no_identity(lines))
+    return found
+
+
+def _ssh_identity(block: str) -> AgeIdentity:
+    try:
+        return pyrage.ssh.Identity.from_buffer(f"{block}\n".encode())
+    except pyrage.IdentityError:
+        raise ValueError(_why_no_ssh_identity(block)) from None
+
+
+def _why_no_ssh_identity(block: str) -> str:
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import load_ssh_private_key
+
+    has_passphrase = "ENCRYPTED" in block
+    try:
+        load_ssh_private_key(block.encode(), None)
+    except TypeError:
+        has_passphrase = True
+    except (ValueError, UnsupportedAlgorithm):
+        pass
+    if has_passphrase:
+        return "The SSH key has a passphrase. Remove that from a copy: `ssh-keygen -p -f COPY`."
+    return "age takes only complete SSH keys of the types ed25519 and rsa."
+
+
+def _why_no_identity(lines: list[str]) -> str:
+    first = next((line for line in lines if line and not line.startswith("#")), "")
+    if first.startswith(("age1", "ssh-")):
+        return "It has a public key. Decrypting needs the private one."
+    if first.startswith("AGE-PLUGIN-"):
+        return "Its key needs a plugin of age. Decrypt the backup with `age -d` first."
+    if first.startswith(("age-encryption.org/", "-----BEGIN AGE")):
+        return "It is encrypted itself. Decrypt it with `age -d` first."
+    return f"It has no line that begins with {SECRET}, and no private SSH key."

@@ -1,0 +1,153 @@
+"""Seals and opens content of any size, in little memory. All of it blocks: call it in a thread."""
+
+from __future__ import annotations
+
+import io
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any
+
+import pyrage
+
+from etcdpilot.libs.envelope.keys import AgeIdentity, recipients_of
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+PIECE = 1 << 20
+LEVEL = 1  # as fast as etcd sends; higher levels save little more
+Write = Callable[[bytes], object]
+
+
+class NotOpened(Exception):
+    """The message is a sentence without a full stop."""
+
+
+class WrongKey(NotOpened):
+    pass
+
+
+class Source(io.RawIOBase):
+    """Pieces as a file. `error`: what they have raised, which pyrage would turn into text."""
+
+    def __init__(self, pieces: Iterable[bytes]) -> None:
+        self._pieces, self._waiting = iter(pieces), memoryview(b"")
+        self.error: BaseException | None = None
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        try:
+            while not self._waiting:
+                self._waiting = memoryview(next(self._pieces))
+        except StopIteration:
+            return 0
+        except BaseException as error:
+            self.error = error
+            raise
+        size = min(len(buffer), len(self._waiting))
+        buffer[:size], self._waiting = self._waiting[:size], self._waiting[size:]
+        return size
+
+
+class Sink(io.RawIOBase):
+    """A function as a file. It remembers its error, because pyrage drops that of its last write."""
+
+    def __init__(self, write: Write) -> None:
+        self._write = write
+        self.error: BaseException | None = None
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, piece: Any) -> int:
+        if self.error is None and not self.closed:
+            try:
+                self._write(bytes(piece))
+            except BaseException as error:
+                self.error = error
+                raise
+        return len(piece)
+
+
+def _pump(through: Callable[[Any, Any], object], pieces: Iterable[bytes], write: Write) -> None:
+    """pyrage asks for 8 KiB at a time. The buffers answer that without running Python."""
+    source, sink = Source(pieces), Sink(write)
+    writer = io.BufferedWriter(sink, PIECE)
+    try:
+        through(io.BufferedReader(source, PIECE), writer)
+        writer.flush()
+    except Exception:
+        if not (source.error or sink.error):
+            raise
+    finally:
+        sink.close()
+    if error := source.error or sink.error:
+        raise error
+
+
+def seal(pieces: Iterable[bytes], write: Write, recipients: Sequence[str]) -> None:
+    """Compress, then encrypt."""
+    keys = recipients_of(recipients)
+    _pump(lambda source, sink: pyrage.encrypt_io(source, sink, keys), _compressed(pieces), write)
+
+
+def _compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    compressor = zstd.ZstdCompressor(LEVEL)
+    for piece in pieces:
+        yield compressor.compress(piece)
+    yield compressor.flush()
+
+
+def decrypt(pieces: Iterable[bytes], write: Write, identities: Sequence[AgeIdentity]) -> None:
+    """Raises NotOpened, perhaps after a part was written."""
+    failures: list[Exception] = []
+
+    def through(source: Any, sink: Any) -> None:
+        try:
+            pyrage.decrypt_io(source, sink, identities)
+        except (pyrage.DecryptError, OSError) as error:
+            failures.append(error)
+
+    _pump(through, pieces, write)
+    if failures and "no matching keys" in str(failures[0]).lower():
+        raise WrongKey("it was encrypted for other keys")
+    if failures:
+        raise NotOpened(f"it was changed, or its end is missing (age: {failures[0]})")
+
+
+def unseal(pieces: Iterable[bytes], write: Write, identities: Sequence[AgeIdentity]) -> None:
+    """Decrypt, then decompress. Raises NotOpened, perhaps after a part was written."""
+    decompressor = zstd.ZstdDecompressor()
+
+    def decompress(piece: bytes) -> None:
+        write(decompressor.decompress(piece, PIECE))
+        while not (decompressor.needs_input or decompressor.eof):
+            write(decompressor.decompress(b"", PIECE))
+
+    try:
+        decrypt(pieces, decompress, identities)
+    except (zstd.ZstdError, EOFError) as error:
+        raise NotOpened(f"it does not contain one frame of zstd ({error})") from None
+    if not decompressor.eof:
+        raise NotOpened("the end of its content is missing")
+
+
+def sealed(content: bytes, recipients: Sequence[str]) -> bytes:
+    return pyrage.encrypt(zstd.compress(content, LEVEL), recipients_of(recipients))
+
+
+def unsealed(content: bytes, identities: Sequence[AgeIdentity], most: int) -> bytes:
+    """Raises NotOpened, also if there are more than `most` bytes in it."""
+    opened = bytearray()
+
+    def keep(piece: bytes) -> None:
+        opened.extend(piece)
+        if len(opened) > most:
+            raise NotOpened(f"it contains more than {most} bytes")
+
+    unseal([content], keep, identities)
+    return bytes(opened)
