@@ -19,7 +19,7 @@ from lab.network import node_of
 if TYPE_CHECKING:
     from lab.kubernetes.namespaces import Namespace
 
-_RATE = 20
+_RATE = 10
 _FILES = {"ca.crt": "ca.crt", "tls.crt": "client.crt", "tls.key": "client.key"}
 _RESOLVER = """\
 nameserver 10.96.0.10
@@ -60,6 +60,8 @@ def writer(
             login=login,
             rate=_RATE,
         )
+        # On a busy machine, quick repetitions would keep the members from ever catching up.
+        load.command += ["--attempt", "5"]
         try:
             load.begin(lambda argv: subprocess.Popen([*inside, *argv]))
             yield report

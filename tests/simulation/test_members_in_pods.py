@@ -73,6 +73,7 @@ def test_a_lost_member_is_replaced_without_an_edit_of_the_file(begin, loss):
         "check hosts",
         "dns check",
         "backup collect",
+        "backup schedule --on-members",
         "member update etcd-0 10.0.0.9",
         "member add etcd-3 10.0.0.9",
         "member replace etcd-0 --host 10.0.0.9",

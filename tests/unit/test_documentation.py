@@ -152,7 +152,7 @@ def test_every_excerpt_of_a_cluster_file_is_valid() -> None:
     assert len(parts) > 15
     for part in parts:
         whole = part if "access" in part else {**COMPLETE, **part}
-        if "etcd" in part:
+        if "etcd" in part and "kubernetes" not in part.get("hosts", {}):
             whole["etcd"] = {**COMPLETE["etcd"], **part["etcd"]}
         load(yaml.safe_dump(whole))
 

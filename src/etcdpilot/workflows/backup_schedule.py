@@ -220,6 +220,8 @@ def unscheduling_members(chosen: SelectedCluster, on_edit: Callable[[], None]) -
 def require_timers(wanted: ClusterSpec) -> None:
     if not wanted.abilities.has_timers:
         raise SpecError(
-            "Local clusters cannot take backups on their members' hosts.",
+            "Members in pods cannot take backups of their own."
+            if wanted.pods
+            else "Local clusters cannot take backups on their members' hosts.",
             remedy=Remedy("Install the schedule on this machine:", Command("backup schedule")),
         )
