@@ -6,19 +6,18 @@ controller: `python -m lab.kubernetes.volumes LAB`.
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 import sys
-import threading
-import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing, suppress
 from pathlib import Path
 from typing import Any
 
-from lightkube import ApiError, Client
-from lightkube.resources.core_v1 import PersistentVolume, PersistentVolumeClaim
-from lightkube.types import PatchType
-
+from etcdpilot.kube.errors import KubeConflict
+from etcdpilot.kube.interface import CLAIM, VOLUME, KubeKind
+from etcdpilot.kube.opening import open_api
 from lab import ledger
 
 PROVISIONER = "lab.invalid/volumes"
@@ -46,39 +45,42 @@ def folder_of(lab_folder: Path, volume: dict[str, Any]) -> Path:
 
 class Volumes:
     def __init__(self, lab_folder: Path) -> None:
-        self._lab_folder, self._client = lab_folder, Client()
+        self._lab_folder, self._api = lab_folder, open_api()
 
-    def follow(self, kind: Any, react: Callable[[dict[str, Any]], None], **where: str) -> None:
+    async def follow(self, kind: KubeKind, react: Callable[[Any], Awaitable[None]]) -> None:
         """React to each object of this kind, and to its changes, until the lab is gone."""
         while self._lab_folder.exists():
             try:
-                for event, changed in self._client.watch(kind, **where):
-                    if event != "DELETED":
-                        react(changed.to_dict())
+                async with aclosing(self._api.watch(kind, "")) as changes:
+                    async for change in changes:
+                        if change.type != "DELETED":
+                            await react(change.object)
             except Exception:  # such as a reboot of the API server
                 traceback.print_exc()
-                time.sleep(1)
+                await asyncio.sleep(1)
 
-    def serve_claim(self, claim: dict[str, Any]) -> None:
+    async def serve_claim(self, claim: dict[str, Any]) -> None:
         if claim["spec"].get("storageClassName") != "lab":
             return
         node = claim["metadata"].get("annotations", {}).get("volume.kubernetes.io/selected-node")
         if claim["status"].get("phase") == "Bound":
-            self._grow(claim)
+            await self._grow(claim)
         elif node and not claim["spec"].get("volumeName"):
-            self._create(claim, node)
+            await self._create(claim, node)
 
-    def delete_if_released(self, volume: dict[str, Any]) -> None:
+    async def delete_if_released(self, volume: dict[str, Any]) -> None:
         is_ours = _NODE in volume["metadata"].get("labels", {})
         is_unwanted = volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
         if is_ours and is_unwanted and volume["status"].get("phase") == "Released":
             shutil.rmtree(folder_of(self._lab_folder, volume), ignore_errors=True)
-            _unless(404, lambda: self._client.delete(PersistentVolume, volume["metadata"]["name"]))
+            await self._api.delete(VOLUME, "", volume["metadata"]["name"])
 
-    def _create(self, claim: dict[str, Any], node: str) -> None:
+    async def _create(self, claim: dict[str, Any], node: str) -> None:
         name = f"pvc-{claim['metadata']['uid']}"
         on_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
         volume = {
+            "apiVersion": "v1",
+            "kind": "PersistentVolume",
             "metadata": {
                 "name": name,
                 "labels": {_NODE: node},
@@ -100,31 +102,24 @@ class Volumes:
         (folder_of(self._lab_folder, volume) / "lost+found").mkdir(
             0o700, parents=True, exist_ok=True
         )
-        _unless(409, lambda: self._client.create(PersistentVolume.from_dict(volume)))
+        with suppress(KubeConflict):
+            await self._api.create(volume)
 
-    def _grow(self, claim: dict[str, Any]) -> None:
+    async def _grow(self, claim: dict[str, Any]) -> None:
         wanted, about = claim["spec"]["resources"]["requests"], claim["metadata"]
         if claim["status"].get("capacity") == wanted:
             return
         size = {"capacity": wanted}
-        patch, merge = self._client.patch, PatchType.MERGE
-        patch(PersistentVolume, claim["spec"]["volumeName"], {"spec": size}, patch_type=merge)
-        status = PersistentVolumeClaim.Status
-        patch(
-            status, about["name"], {"status": size}, namespace=about["namespace"], patch_type=merge
+        await self._api.patch(VOLUME, "", claim["spec"]["volumeName"], {"spec": size})
+        await self._api.patch(
+            CLAIM, about["namespace"], about["name"], {"status": size}, part="status"
+        )
+
+    async def serve(self) -> None:
+        await asyncio.gather(
+            self.follow(VOLUME, self.delete_if_released), self.follow(CLAIM, self.serve_claim)
         )
 
 
-def _unless(code: int, request: Callable[[], object]) -> None:
-    try:
-        request()
-    except ApiError as error:
-        if error.status.code != code:
-            raise
-
-
 if __name__ == "__main__":
-    volumes = Volumes(ledger.state_folder() / sys.argv[1])
-    released = (PersistentVolume, volumes.delete_if_released)
-    threading.Thread(target=volumes.follow, args=released, daemon=True).start()
-    volumes.follow(PersistentVolumeClaim, volumes.serve_claim, namespace="*")
+    asyncio.run(Volumes(ledger.state_folder() / sys.argv[1]).serve())

@@ -47,6 +47,7 @@ OPERATIONS = (
     OpenOperation.of_rotation(Rotation(RotationPhase.RESCUING, ("ca",))),
     OpenOperation(OperationKind.DESTROY, ("destroy", "--gone", "a")),
     OpenOperation(OperationKind.PAUSE, ("apply",), to_resume=("orders",)),
+    OpenOperation(OperationKind.MOVE_IN, ("migrate", "--pods", "apps/etcd")),
 )
 WELL = Membership.from_states(dict.fromkeys("abc", MemberState.VOTING))
 

@@ -42,6 +42,7 @@ from etcdpilot.model.steps.member_steps import (
     StartLearner,
     UpdateMember,
 )
+from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService
 from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
@@ -175,6 +176,10 @@ class StepExecutor(StepContext):
                 from etcdpilot.applying.nodes import change_nodes
 
                 return change_nodes(step, self)
+            case CopyTokenKey() | SwitchService() | RetireOldPod():
+                from etcdpilot.applying.moving_in import ChartChanges
+
+                return ChartChanges(self).carry_out(step)
             case StartTimers():
                 return services.start_timers(step, self)
             case StopTimers():

@@ -110,6 +110,11 @@ def print_external(chosen: ExternalCluster, consumer: str | None) -> None:
             for step in consumers.first_steps(Program.APISIX, access):
                 say("# " + step)
         return
+    if chosen.in_pods is not None:
+        from etcdpilot.workflows.over_pods import etcdctl_lines
+
+        click.echo("\n".join(etcdctl_lines(chosen.in_pods)))
+        return
     for name, value in variables.items():
         click.echo(f"export {name}={shlex.quote(value)}")
     if chosen.user:

@@ -11,11 +11,12 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import change_cluster
 from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
-from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
+from etcdpilot.console.invocation import CHANGES, FILE, Invocation, checked_pods, shared
 from etcdpilot.console.selecting import NoClusterFile, select_cluster
 from etcdpilot.files.writing import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.selection import PodsAsked
 from etcdpilot.model.spec.cluster import USUAL_NAME
 from etcdpilot.workflows.selected import SelectedCluster
 
@@ -49,9 +50,7 @@ KUBEADM = (
 
 
 @click.command()
-@click.option(
-    "--to", multiple=True, required=True, metavar="HOST", help="A new host. Repeat it for each."
-)
+@click.option("--to", multiple=True, metavar="HOST", help="A new host. Repeat it for each.")
 @click.option(
     "--from",
     "source",
@@ -60,7 +59,18 @@ KUBEADM = (
     help="A host of the running cluster, if there is no cluster file yet. Repeat it for each.",
 )
 @click.option(
-    "--name", default=USUAL_NAME, show_default=True, help="With --from: name of the cluster."
+    "--pods",
+    metavar="NAMESPACE/NAME",
+    help="In place of --to: take over this StatefulSet of Bitnami's chart, with new pods beside it.",
+)
+@click.option("--context", metavar="NAME", help="With --pods: context of the kubeconfig.")
+@click.option("--kubeconfig", metavar="FILE", help="With --pods: the kubeconfig.")
+@click.option("--image", default="", help="With --pods: the repository of etcd's image.")
+@click.option(
+    "--name",
+    default=USUAL_NAME,
+    show_default=True,
+    help="With --from or --pods: name of the cluster.",
 )
 @click.option("--identity", default="", help="With --from: file of the SSH key.")
 @click.option(
@@ -79,6 +89,10 @@ def migrate(
     call: Invocation,
     to: tuple[str, ...],
     source: tuple[str, ...],
+    pods: str | None,
+    context: str | None,
+    kubeconfig: str | None,
+    image: str,
     name: str,
     identity: str,
     accept_new_host_keys: bool,
@@ -91,7 +105,16 @@ def migrate(
     `consumers` to the new members. If this list is empty, etcdpilot asks whether all programs use
     the new members. After that, the old members leave, the leader last. After an interruption, run
     the same command again.
+
+    With --pods, the Services of the chart switch to the new members, so clients need no change.
     """
+    if pods is not None or context or kubeconfig or image:
+        if to or source:
+            raise click.UsageError("--to and --from are for hosts, and not for pods.")
+        move_in(call, checked_pods(pods, context, kubeconfig), name, image)
+        return
+    if not to:
+        raise click.UsageError("Missing option '--to'. For a StatefulSet, use --pods.")
     from etcdpilot.workflows import migrating
     from etcdpilot.workflows.adopting import AdoptionOptions
 
@@ -102,6 +125,22 @@ def migrate(
     change_cluster(call, chosen, change, confirm_steps(yes=call.yes))
     if leaves_kubeadm:
         say(KUBEADM, err=True)
+
+
+def move_in(call: Invocation, asked: PodsAsked, name: str, image: str) -> None:
+    """The cluster file is written first, unless there is one."""
+    from etcdpilot.workflows import moving_in
+
+    path = Path(call.file or "cluster.yaml")
+    if not path.exists():
+        write_private(path, asyncio.run(moving_in.describe(asked, name, image)).encode(), 0o644)
+        click.echo(f"{path} describes the new members. To edit it first, answer no.", err=True)
+    chosen = select_cluster(call.file or str(path), call.state)
+    outcome = change_cluster(
+        call, chosen, moving_in.taking_over(asked), confirm_steps(yes=call.yes)
+    )
+    if outcome.steps and call.prints_text:
+        say(moving_in.afterwards(outcome.wanted, asked))
 
 
 async def wait_for_clients() -> None:

@@ -89,7 +89,8 @@ class Selection:
         names = {verb, verb.partition(" ")[0]}
         if verb == "adopt" and self.identity:
             return [("--identity", self.identity)]
-        if names & TAKE_NO_CLUSTER or {"-f", "--endpoints", "--pods", "--help"}.intersection(own):
+        selecting = {"-f", "--endpoints", "--help", *(() if verb == "migrate" else ("--pods",))}
+        if names & TAKE_NO_CLUSTER or selecting.intersection(own):
             return []
         options = {"-f": self.file, "--state": "" if verb == "dashboard" else self.state}
         if names & TAKE_ENDPOINTS:

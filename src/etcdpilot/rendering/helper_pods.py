@@ -22,6 +22,7 @@ from etcdpilot.rendering.options import flag
 from etcdpilot.rendering.pods import (
     CONTAINER_SECURITY,
     NODE,
+    TOKEN_PATH,
     ZONE,
     Document,
     data_mount,
@@ -31,6 +32,8 @@ from etcdpilot.rendering.pods import (
     head,
     pod_basics,
     pods_of,
+    token_mounts,
+    token_secret,
 )
 from etcdpilot.rendering.stand_in import PLACE
 
@@ -167,6 +170,8 @@ def standing_in(
     secrets = {"stand-in": (name, STAND_IN_FILES)}
     if wanted.encrypted:
         secrets["tls"] = (secret_name(wanted.name, plain_name(member.name)), member.paths.tls)
+    if token_mounts(options):
+        secrets["token"] = (token_secret(wanted.name), TOKEN_PATH)
     image = next(x["image"] for x in running["spec"]["containers"] if x["name"] == CONTAINER)
     mounts = [{"name": x, "mountPath": path, "readOnly": True} for x, (_, path) in secrets.items()]
     container = etcd_container(wanted, wanted.version) | {

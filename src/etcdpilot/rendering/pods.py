@@ -7,6 +7,7 @@ in its ConfigMap and its Secret. Its StatefulSet is made from them when it start
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from typing import Any
 
 from etcdpilot.model.etcd.versions import Version
@@ -36,6 +37,7 @@ Document = dict[str, Any]
 
 STATEFUL_SET_FILE, CLAIM_FILE, BOOTSTRAP_FILE = "statefulset.json", "claim.json", "bootstrap.json"
 SERVICES_FILE = "services.json"  # stands for the objects that all members share
+TOKEN_PATH = "/etc/etcd-token"
 RELEASE_ANNOTATION = f"{GROUP}/release"
 ZONE, NODE = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
 
@@ -180,7 +182,7 @@ def member_container(wanted: ClusterSpec, member: MemberSpec, options: Options) 
             "failureThreshold": 3,
         },
         "resources": filled({"requests": dict(pods.requests), "limits": dict(pods.limits)}),
-        "volumeMounts": [certificates] if wanted.encrypted else [],
+        "volumeMounts": ([certificates] if wanted.encrypted else []) + token_mounts(options),
     }
 
 
@@ -197,7 +199,8 @@ def stateful_set(wanted: ClusterSpec, member: MemberSpec, options: Options) -> D
         | {
             "affinity": spreading(wanted),
             "containers": [member_container(wanted, member, options)],
-            "volumes": [{"name": "tls", "secret": secret}] if wanted.encrypted else [],
+            "volumes": ([{"name": "tls", "secret": secret}] if wanted.encrypted else [])
+            + token_volumes(wanted.name, options),
         },
     }
     return head(wanted, "StatefulSet", object_name(wanted.name, name), name, "apps/v1") | {
@@ -210,6 +213,21 @@ def stateful_set(wanted: ClusterSpec, member: MemberSpec, options: Options) -> D
             "template": template,
         }
     }
+
+
+def token_secret(cluster: str) -> str:
+    return f"{cluster}-token"
+
+
+def token_mounts(options: Mapping[str, str]) -> list[Document]:
+    """For the keys of signed tokens, if `auth-token` names them."""
+    is_named = f"={TOKEN_PATH}/" in options.get("auth-token", "")
+    return [{"name": "token", "mountPath": TOKEN_PATH, "readOnly": True}] if is_named else []
+
+
+def token_volumes(cluster: str, options: Mapping[str, str]) -> list[Document]:
+    secret = {"secretName": token_secret(cluster), "defaultMode": 0o440}
+    return [{"name": each["name"], "secret": secret} for each in token_mounts(options)]
 
 
 def data_volume(claim: str, name: str = "data") -> Document:

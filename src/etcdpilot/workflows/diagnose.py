@@ -341,9 +341,10 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     run = next(runs(context.state.root, 1), None)
     is_changing = (run is not None and run.running) or context.state.store.holder() is not None
     restore = begun(context.state)
-    binding = binding_operations(context.state, inputs.observed.membership)
+    binding = list(binding_operations(context.state, inputs.observed.membership))
     destroying = [each for each in binding if each.kind is OperationKind.DESTROY]
-    refusals = operation_refusals("apply", context.wanted.name, destroying)
+    moving_in = [each for each in binding if each.kind is OperationKind.MOVE_IN]
+    refusals = operation_refusals("apply", context.wanted.name, destroying or moving_in)
     if refusals:
         without: OptOuts = {"ownership": "`destroy` has removed some of the markers that show it."}
         plan = plan_of(inputs, refusals=refusals, without=without)

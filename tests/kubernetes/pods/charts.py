@@ -110,6 +110,7 @@ def bitnami(
         "ETCD_INITIAL_CLUSTER_TOKEN": "etcd-cluster-k8s",
         "ETCD_AUTO_COMPACTION_MODE": "revision",
         "ETCD_AUTO_COMPACTION_RETENTION": "100000",
+        "ETCD_BCRYPT_COST": "4",  # every command logs in
         "SERVICE": f"http://{own}:2379",
     }
     signing = rsa.generate_private_key(65537, 2048).private_bytes(

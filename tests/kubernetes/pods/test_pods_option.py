@@ -73,6 +73,11 @@ def test_the_certificate_of_root_is_found_in_a_secret_that_no_pod_mounts(apps: N
     assert "of the Secret kamaji-root-client-certs" in run(apps, "kamaji", "status").stderr
 
 
+def test_etcdctl_works_as_env_prints_it(apps: Namespace) -> None:
+    function = run(apps, "etcd", "env").stdout
+    assert apps.shell(f"{function}\netcdctl get before --print-value-only").stdout == "1\n"
+
+
 def test_the_advised_budget_ends_its_finding(apps: Namespace) -> None:
     follow(apps, finding(apps, "etcd", "POD-008"))
     assert apps.get("poddisruptionbudget", "etcd")["spec"]["minAvailable"] == 2

@@ -22,6 +22,7 @@ class OperationKind(Enum):
     RESCUE = "rescue"  # with new CAs
     DESTROY = "destroy"
     PAUSE = "pause"  # of Patroni's automatic failover
+    MOVE_IN = "takeover"  # of the StatefulSet of a chart
 
     @property
     def subject(self) -> OperationKind:

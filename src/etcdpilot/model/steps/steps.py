@@ -35,6 +35,7 @@ from etcdpilot.model.steps.member_steps import (
     StartLearner,
     UpdateMember,
 )
+from etcdpilot.model.steps.move_in_steps import MoveInStep
 from etcdpilot.model.steps.node_steps import NodeStep
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
@@ -379,6 +380,7 @@ Step = (
     | ResumeFailover
     | RenewClients
     | NodeStep
+    | MoveInStep
     | SpaceStep
     | StartTimers
     | StopTimers

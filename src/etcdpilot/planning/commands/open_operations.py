@@ -31,35 +31,36 @@ GO_ON, ALLOW, REFUSE = Admission.CONTINUE, Admission.ALLOW, Admission.REFUSE
 # rescue       majority of the hosts, so it must be possible to replace lost ones.
 # destroy      Some members are gone, and the others must not go on alone.
 # pause        Every plan that ends with a quorum resumes the failover.
+# takeover     Other plans would remove the old members while their pods run, and have clients.
 #
 # `down` and `destroy` are never refused.
 # fmt: off
 TABLE: dict[str, tuple[Admission, ...]] = {
-    #                     first   replace restore recover rotate  rescue  destroy pause
-    "apply":              (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "member add":         (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "member remove":      (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "member replace":     (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "member update":      (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "member promote":     (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "migrate":            (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "upgrade":            (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "up":                 (GO_ON,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "upkeep run":         (REFUSE, GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "restart":            (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "member move-leader": (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "defrag":             (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "recover nospace":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "recover password":   (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, ALLOW),
-    "backup schedule":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "pki renew":          (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON),
-    "pki rotate-ca":      (REFUSE, ALLOW,  REFUSE, REFUSE, GO_ON,  REFUSE, REFUSE, GO_ON),
-    "pki rescue":         (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  GO_ON,  REFUSE, GO_ON),
-    "restore":            (ALLOW,  ALLOW,  GO_ON,  GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW),
-    "recover quorum":     (ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW),
-    "recover data":       (ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW),
-    "down":               (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW),
-    "destroy":            (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  GO_ON,  ALLOW),
+    #                     first   replace restore recover rotate  rescue  destroy pause   takeover
+    "apply":              (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "member add":         (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "member remove":      (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "member replace":     (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "member update":      (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "member promote":     (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "migrate":            (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  GO_ON),
+    "upgrade":            (GO_ON,  GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "up":                 (GO_ON,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
+    "upkeep run":         (REFUSE, GO_ON,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "restart":            (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
+    "member move-leader": (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
+    "defrag":             (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
+    "recover nospace":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
+    "recover password":   (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, ALLOW,  REFUSE),
+    "backup schedule":    (ALLOW,  ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW),
+    "pki renew":          (REFUSE, ALLOW,  REFUSE, REFUSE, ALLOW,  ALLOW,  REFUSE, GO_ON,  REFUSE),
+    "pki rotate-ca":      (REFUSE, ALLOW,  REFUSE, REFUSE, GO_ON,  REFUSE, REFUSE, GO_ON,  REFUSE),
+    "pki rescue":         (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  GO_ON,  REFUSE, GO_ON,  ALLOW),
+    "restore":            (ALLOW,  ALLOW,  GO_ON,  GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW,  ALLOW),
+    "recover quorum":     (ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW,  ALLOW),
+    "recover data":       (ALLOW,  ALLOW,  REFUSE, GO_ON,  ALLOW,  ALLOW,  REFUSE, ALLOW,  ALLOW),
+    "down":               (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW),
+    "destroy":            (ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  ALLOW,  GO_ON,  ALLOW,  ALLOW),
 }
 # fmt: on
 

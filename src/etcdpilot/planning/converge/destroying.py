@@ -20,6 +20,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import FreeHosts, RenameData, Step, StopAndDisable, StopMembers
 from etcdpilot.planning.checks.adopted import is_untouched, not_taken_over
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+from etcdpilot.planning.checks.old_chart import takeover_refusals
 from etcdpilot.planning.checks.ownership import unreadable_marker
 from etcdpilot.platforms.belonging import is_a_strangers
 from etcdpilot.platforms.choosing import platform_of
@@ -47,7 +48,7 @@ def destroy_plan(
     machines = [each for each in (*wanted.members, *wanted.former) if each.name in hosts]
     untouched = [each for each in machines if has_begun and is_untouched(wanted, hosts[each.name])]
     machines = [each for each in machines if each not in untouched]
-    if refusals := tuple(refused(inputs, machines, gone)):
+    if refusals := (*takeover_refusals(inputs), *refused(inputs, machines, gone)):
         return plan_of(inputs, refusals=refusals, without=WITHOUT)
     ours = [
         member

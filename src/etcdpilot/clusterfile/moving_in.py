@@ -1,0 +1,94 @@
+"""The cluster file for the members that take the place of a chart's."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+import yaml
+
+from etcdpilot.clusterfile import options as option_checks
+from etcdpilot.clusterfile.load import load
+from etcdpilot.clusterfile.managed_options import why_option_is_owned
+from etcdpilot.clusterfile.write import SCHEMA_LINE
+from etcdpilot.kube.interface import KubeObject
+from etcdpilot.kube.objects import items, part
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.selection import PodsAsked
+
+# They name files, addresses or the first start of the old pods.
+NOT_TAKEN = re.compile(r"-(file|dir|urls|outputs)$|^(discovery|initial-cluster|force-new|peer-)")
+HEAD = """\
+{schema}
+# Written by `etcdpilot migrate` from statefulset/{name}. You can edit it before the first step.
+"""
+
+
+def moving_in_file(
+    name: str,
+    asked: PodsAsked,
+    stateful_set: KubeObject,
+    container: KubeObject,
+    *,
+    version: Version,
+    options: Mapping[str, str],
+    nodes: Sequence[str],
+    image: str,
+) -> str:
+    """With the sizes, the places and the options of the old pods. `nodes`: that of each."""
+    count = max(3, (len(nodes) - 1) | 1)  # an even number tolerates no more failures
+    pod = part(stateful_set, "spec", "template", "spec")
+    claim = part(next(iter(items(stateful_set, "spec", "volumeClaimTemplates")), {}), "spec")
+    storage = {
+        "class": claim.get("storageClassName"),
+        "size": part(claim, "resources", "requests").get("storage"),
+    }
+    resources = {
+        side: {k: x for k, x in amounts.items() if k in ("cpu", "memory", "ephemeral-storage")}
+        for side in ("requests", "limits")
+        if (amounts := part(container, "resources", side))
+    }
+    kubernetes = {
+        "namespace": asked.namespace,
+        "context": asked.context,
+        "kubeconfig": asked.kubeconfig,
+        "image": image,
+        "pull-secrets": [each["name"] for each in items(pod, "imagePullSecrets")],
+        "storage": given(storage),
+        "resources": resources,
+        "node-selector": pod.get("nodeSelector"),
+        "tolerations": pod.get("tolerations"),
+        "priority-class": pod.get("priorityClassName"),
+        "one-per-node": None if len(set(nodes)) >= count else False,
+    }
+    document = {
+        "name": name,
+        "etcd": {"version": str(version), "options": taken_options(options, version)},
+        "tls": {"mode": "off"},
+        "hosts": {"kind": "kubernetes", "kubernetes": given(kubernetes)},
+        "members": count,
+    }
+    body = yaml.safe_dump(document, sort_keys=False, width=1000)
+    text = HEAD.format(schema=SCHEMA_LINE, name=asked.name) + body
+    load(text)
+    return text
+
+
+def given(section: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in section.items() if value or value is False}
+
+
+def taken_options(options: Mapping[str, str], version: Version) -> dict[str, str]:
+    """Without compaction the history stays, because clients may read it. Bitnami's image also takes
+    options as ETCD_CFG_NAME."""
+    taken = {}
+    for written, value in options.items():
+        name = written.removeprefix("cfg-")
+        is_ours = why_option_is_owned(name) or NOT_TAKEN.search(name)
+        if value and not is_ours and not option_checks.why_unknown(name, version):
+            with suppress(ValueError):
+                taken[name] = option_checks.canonical(name, value, version)
+    taken.setdefault("auto-compaction-retention", "0")
+    return dict(sorted(taken.items()))

@@ -1,0 +1,29 @@
+"""A StatefulSet that `migrate` takes over, as Kubernetes shows it."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+
+OLD = "old-"  # before the name of its pod, because the new members may have the same names
+
+
+@dataclass(frozen=True, slots=True)
+class OldChart:
+    """`services`: those that still lead clients to its pods. `headless`: the Service that gives the
+    pods their names; empty if these names cannot be kept. `token`: its option `auth-token`, as the
+    new members need it. `token_secret`: has the key for that, and is not copied yet."""
+
+    name: str
+    replicas: int
+    services: tuple[str, ...] = ()
+    headless: str = ""
+    token: str = "simple"
+    token_secret: str = ""
+    selecting_ours: tuple[str, ...] = ()  # its objects whose selectors match the new pods
+    synced_by: str = ""  # a program that would undo changes
+
+    def pod(self, ordinal: int) -> str:
+        return f"{self.name}-{ordinal}"
+
+    def member(self, ordinal: int) -> str:
+        return OLD + self.pod(ordinal)

@@ -1,0 +1,73 @@
+"""Steps that take over the StatefulSet of a chart."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.step_facts import KeepsMembership, StepFacts, Trait, stopped
+
+
+@dataclass(frozen=True, slots=True)
+class CopyTokenKey(KeepsMembership):
+    """Old and new members then accept each other's tokens. The copy outlives the chart."""
+
+    source: str
+    target: str
+
+    traits = Trait.HARMLESS
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return f"copy the key for tokens from secret/{self.source} to secret/{self.target}"
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchService(KeepsMembership):
+    """It keeps its name and its address. Open connections stay with the old members."""
+
+    service: str
+    stateful_set: str
+
+    traits = Trait.NEEDS_MAJORITY
+    signs = False
+    hosts = ()
+
+    def __str__(self) -> str:
+        return f"lead the clients of service/{self.service} to the new members"
+
+
+@dataclass(frozen=True, slots=True)
+class RetireOldPod(StepFacts):
+    """Scales the StatefulSet down to `ordinal` pods, and removes the member of the last one.
+
+    `member_id`: hex; empty if it has left already. `headless`: the Service in which the name of the
+    pod leads to the new members afterwards.
+    """
+
+    member: str
+    member_id: str
+    stateful_set: str
+    ordinal: int
+    headless: str
+
+    traits = Trait.NEEDS_MAJORITY | Trait.INTERRUPTS_CLIENTS
+    signs = False
+    hosts = ()
+
+    @property
+    def pod(self) -> str:
+        return f"{self.stateful_set}-{self.ordinal}"
+
+    def during(self, before: Membership) -> Membership:
+        return stopped((self.member,), before)
+
+    def after(self, before: Membership) -> Membership:
+        return before.with_state(self.member, MemberState.ABSENT)
+
+    def __str__(self) -> str:
+        removal = f", and remove its member ({self.member_id})" if self.member_id else ""
+        return f"stop pod/{self.pod}{removal}; its volume stays"
+
+
+MoveInStep = CopyTokenKey | SwitchService | RetireOldPod

@@ -1,0 +1,37 @@
+"""While `migrate --pods` is not finished, the members of the chart need ours for their quorum."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.spec.pods import PodsSpec
+from etcdpilot.model.state.old_chart import OLD
+
+
+def in_chart(command: Command, pods: PodsSpec, stateful_set: str) -> Command:
+    command = command.plus("--pods {}/{}", pods.namespace, stateful_set)
+    return command.option("--context", pods.context).option("--kubeconfig", pods.kubeconfig)
+
+
+def takeover_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """For `destroy`, with which people try to take the move back."""
+    wanted, listed = inputs.wanted, inputs.entries
+    old = [x.name for x in wanted.former if x.name.startswith(OLD) and x.name in listed]
+    ours = [as_hex(listed[name].id) for name in sorted(wanted.names & listed.keys())]
+    if wanted.pods is None or not (old and ours and inputs.observed.membership.quorum.holds):
+        return
+    name = old[0].removeprefix(OLD).rpartition("-")[0]
+    yield Refusal(
+        f"{wanted.name} and statefulset/{name} are one cluster now.",
+        "Without the new members, the old ones could lose their quorum.",
+        Remedy(
+            "Finish the move:",
+            Command("migrate --pods {}/{}", wanted.pods.namespace, name),
+            "Or, if no Service was switched yet, remove the new members, and run this again:",
+            *(in_chart(Command("member remove {}", each), wanted.pods, name) for each in ours),
+        ),
+        "I2",
+    )
