@@ -22,7 +22,7 @@ from etcdpilot.model.selection import PodsAsked
 NOT_TAKEN = re.compile(r"-(file|dir|urls|outputs)$|^(discovery|initial-cluster|force-new|peer-)")
 HEAD = """\
 {schema}
-# Written by `etcdpilot migrate` from statefulset/{name}. You can edit it before the first step.
+# Written from what was found in statefulset/{name}. You can edit it before the first step.
 """
 
 
