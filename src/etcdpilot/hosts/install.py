@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.labels import LABEL
-from etcdpilot.hosts.programs import OF_ROOT
+from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.write import GO_TO, KEEP
 from etcdpilot.releases.local_binaries import ARCHITECTURES, PROGRAMS
 
@@ -93,6 +93,7 @@ label_release() { ! command -v restorecon >/dev/null || { go_to "$1" && relabel 
 # a repeated install checks only the manifest.
 FINISH = (
     IS_WHOLE
+    + VERSION_OF
     + GO_TO
     + KEEP
     + LABEL_RELEASE
@@ -115,7 +116,7 @@ point_to() {
 if ! is_whole "$folder" "$@"; then
     new=$folder.new
     go_into_own "$new"
-    said=$(./etcd --version) || { echo "the etcd that was copied to this host does not run" >&2; exit 1; }
+    said=$(version_of ./etcd) || { echo "the etcd that was copied to this host does not run" >&2; exit 1; }
     case "$said " in
     *" $version"[!0-9]*) ;;
     *) echo "the etcd that was copied to this host has another version: $said" >&2; exit 1 ;;

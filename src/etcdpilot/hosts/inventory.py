@@ -6,7 +6,7 @@ Each is described in lines of `name=value`: the properties of its unit, and fact
 
 from __future__ import annotations
 
-from etcdpilot.hosts.programs import OF_ROOT
+from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 
 # Properties of units to read with systemctl.
 PROPERTIES = (
@@ -81,6 +81,7 @@ pod_process() {
 # path, where it would load libraries of this user ($ORIGIN).
 DESCRIBE = (
     OF_ROOT
+    + VERSION_OF
     + r"""
 settings_of() {
     printf '%s\n' "$1" | sed -n 's/^EnvironmentFiles=\(.*\) (ignore_errors=.*/\1/p' | while IFS= read -r file; do
@@ -103,7 +104,7 @@ describe() {
             root=/proc/$main/root
             echo container=yes
         elif [ "/proc/$main/exe" -ef "$program" ] && printf '%s\n' "$1" | grep -q '^FragmentPath=/'; then
-            of_root "$program" 2>/dev/null && printf 'version=%s\n' "$(timeout 5 "$program" --version | head -n 1)"
+            of_root "$program" 2>/dev/null && printf 'version=%s\n' "$(version_of timeout 5 "$program" | head -n 1)"
         fi
     fi
     [ -n "$directory" ] || directory=$(directory_of "$described" data-dir ETCD_DATA_DIR | head -n 1)

@@ -38,6 +38,7 @@ from etcdpilot.hosts.processes import (
 from etcdpilot.hosts.snapshots import Listed
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.etcd.processors import consent_for
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
 from etcdpilot.model.state.locks import HeldBy, Holder, LockState, Ours, Superseded, is_superseded
 from etcdpilot.model.state.observation import Machine, Process, ServiceObservation
@@ -125,7 +126,7 @@ class LocalHost:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
-                env=without_etcd_settings(os.environ),
+                env=without_etcd_settings(os.environ) | consent_for(PROCESSOR),
                 cwd=self.home,
                 start_new_session=True,
                 check=True,

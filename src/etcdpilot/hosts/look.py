@@ -15,6 +15,7 @@ from etcdpilot.hosts.interface import STACK, HostFacts, HostQuery
 from etcdpilot.hosts.inventory import CONFIGURATION, DESCRIBE, FIND, POD_PROCESS, PROPERTIES
 from etcdpilot.hosts.needs import NEEDS
 from etcdpilot.hosts.processes import started
+from etcdpilot.hosts.programs import VERSION_OF
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.locks import printable
@@ -24,12 +25,11 @@ from etcdpilot.releases.local_binaries import ARCHITECTURES
 # $1 unit, or the manifest of a static pod, $2 etcd, $3 data, $4 ports in hex, $5 numbers of the
 # files whose text is needed, $6 `log` to print the log of an active unit too, $7 addresses of
 # peers, $8 the marker, $9 a separate directory of the WAL; then the files.
-LOOK = (
-    (
-        DESCRIBE
-        + CONFIGURATION
-        + POD_PROCESS
-        + r"""
+LOOK = VERSION_OF + (
+    DESCRIBE
+    + CONFIGURATION
+    + POD_PROCESS
+    + r"""
 say() { printf '%s\0' "$@"; }
 manifest=''
 case $1 in /*) manifest=$1 ;; esac
@@ -37,8 +37,8 @@ unit=$1.service backup=$1-backup.service etcd=$2 data=$3 ports=$4 texts=$5 log=$
 wal=${9:-$data/member/wal}
 shift 9
 """
-        + NEEDS
-        + r"""
+    + NEEDS
+    + r"""
 read -r uptime _ </proc/uptime
 say clock "$(date +%s.%N)" uptime "$uptime" machine "$(uname -m)" system "$(uname -s)" cores "$(nproc)"
 read -r _ memory _ </proc/meminfo
@@ -95,8 +95,8 @@ else
 fi
 
 """
-        + FIND
-        + r"""
+    + FIND
+    + r"""
 [ -e "$data" ] && say there yes
 for ready in "$data.restoring/ready/mark" "$data/member.restoring/ready/mark"; do
     [ -f "$ready" ] && say prepared "$(cat -- "$ready")"
@@ -126,7 +126,7 @@ if [ -x "$etcd" ]; then
     elif ! of_root "$etcd" 2>/dev/null; then
         say version 'a binary that other users than root can change'
     else
-        say version "$("$etcd" --version 2>&1)"
+        say version "$(version_of "$etcd" 2>&1)"
     fi
 fi
 
@@ -140,10 +140,7 @@ say sums ''
 sha256sum -z -- "$@" 2>/dev/null
 exit 0
 """
-    )
-    .replace("@PROPERTIES@", PROPERTIES)
-    .replace("@STACK@", STACK)
-)
+).replace("@PROPERTIES@", PROPERTIES).replace("@STACK@", STACK)
 
 
 def arguments(question: HostQuery) -> tuple[str, ...]:
