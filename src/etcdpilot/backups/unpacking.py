@@ -129,7 +129,11 @@ async def decrypted(given: BackupInput, out: Path) -> BackupInput:
 
 
 def no_key(name: str, manifest: Manifest | None, *, has_keys: bool) -> NoSnapshot:
-    why = "it was encrypted for other keys" if has_keys else "it is encrypted, and no key was given"
+    why = (
+        "it was encrypted for other keys"
+        if has_keys
+        else "it is encrypted with age, and no key was given"
+    )
     remedy = "Add --decrypt-with FILE to this command, with the private key"
     if manifest is not None and manifest.encryption is not None:
         keys = (f"\n    {each[:90]}" for each in manifest.encryption.recipients)
