@@ -202,7 +202,8 @@ def test_a_changed_byte_and_a_replaced_file_are_refused(site: Site) -> None:
     _, plain = site.save()
     for wrong in (plain.read_bytes(), sealed(plain.read_bytes(), manifest.encryption.recipients)):
         file.write_bytes(wrong)
-        assert "is damaged" in site.run("kv", "export", "--backup", manifest.name, code=3).err
+        for name in (manifest.name, file):
+            assert "is damaged" in site.run("kv", "export", "--backup", name, code=3).err
 
 
 def test_forged_manifests_are_refused_and_make_prune_delete_nothing(site: Site) -> None:

@@ -6,7 +6,7 @@ import asyncio
 import hashlib
 import os
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -90,9 +90,10 @@ async def backups(store: SnapshotStore, cluster: str) -> StoredBackups:
         return StoredBackups((), (), (), ())
 
 
-def snapshot_at(
+@asynccontextmanager
+async def snapshot_at(
     path: Path, name: str, find_keyring: Callable[[], Keyring] = Keyring
-) -> AbstractAsyncContextManager[BackupInput]:
+) -> AsyncIterator[BackupInput]:
     """A file or a directory that the user has named, as a plain snapshot. The user vouches for it,
     unless it claims a signature."""
     manifest = None if path.is_dir() else manifest_beside(path)
@@ -100,9 +101,11 @@ def snapshot_at(
     if manifest is not None and (manifest.signature or manifest.encryption):
         keyring = find_keyring()
         given = replace(given, keyring=keyring, notes=require_authentic(manifest, name, keyring))
+        await _require_as_signed(path, name, manifest, manifest.sha256)  # perhaps decrypted by hand
     elif is_age(head_of(path) or b""):
         given = replace(given, keyring=find_keyring())
-    return readable(given)
+    async with readable(given) as found:
+        yield found
 
 
 @asynccontextmanager
@@ -115,9 +118,8 @@ async def snapshot_named(
     if manifest.encryption is not None and not keyring.identities():
         raise no_key(manifest.name, manifest, has_keys=False)  # before a long download
     async with stored_file(store, manifest) as (path, is_copy):
-        is_sealed = manifest.encryption is not None and is_age(head_of(path) or b"")
-        if manifest.signature is not None and not is_sealed:
-            await _require_as_signed(path, manifest)
+        if manifest.signature is not None:
+            await _require_as_signed(path, manifest.name, manifest, manifest.stored_sha256)
         stored = BackupInput(path, manifest.name, manifest, notes, is_copy, keyring)
         async with readable(stored) as found:
             yield found
@@ -156,11 +158,15 @@ def require_authentic(
     )
 
 
-async def _require_as_signed(path: Path, manifest: Manifest) -> None:
-    """Not every command verifies what it reads. A file of age is compared when it is opened."""
-    if await asyncio.to_thread(digest_of, path) != manifest.stored_sha256:
+async def _require_as_signed(path: Path, name: str, manifest: Manifest, sha256: str) -> None:
+    """Not every command verifies what it reads. A file of age is compared when it is decrypted, and
+    the readers report one that cannot be read."""
+    head = head_of(path)
+    if head is None or (manifest.encryption is not None and is_age(head)):
+        return
+    if await asyncio.to_thread(digest_of, path) != sha256:
         fault = Fault(FaultKind.CHANGED, "its SHA-256 is not the one in its signed manifest")
-        raise NoSnapshot(f"{manifest.name} is damaged.", fault, ANOTHER, manifest.name)
+        raise NoSnapshot(f"{name} is damaged.", fault, ANOTHER, name)
 
 
 def digest_of(path: Path) -> str:

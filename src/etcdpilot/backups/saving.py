@@ -150,7 +150,7 @@ async def _fetch_and_prove(
     """Write the snapshot to its draft, and verify and encrypt it meanwhile. Then compare its
     keys with those of the member."""
     arrival, draft = Arrival(), drafts.plain
-    encrypting = asyncio.create_task(asyncio.to_thread(drafts.encrypt, arrival))
+    encrypting = asyncio.create_task(asyncio.to_thread(drafts.encrypt, arrival=arrival))
     proving = asyncio.create_task(
         asyncio.to_thread(
             verify, draft.path, Expected(at_least=at_least), hash_keys=True, arrival=arrival

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import socket
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
@@ -9,6 +10,8 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
+from cryptography.hazmat.primitives import serialization as pem
+from cryptography.hazmat.primitives.asymmetric import rsa
 
 from etcdpilot.backups import object_store
 from etcdpilot.backups.catalogue import list_backups
@@ -32,7 +35,10 @@ LAST = RetentionPolicy(last=1)
 
 
 @pytest.fixture
-def cloud(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Iterator[CloudMock]:
+def cloud(
+    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> Iterator[CloudMock]:
+    monkeypatch.setenv("HOME", str(tmp_path))  # without a login of gcloud
     with cloud_mock(getattr(request, "param", "s3")) as mock:
         export(monkeypatch, mock.role_variables)
         yield mock
@@ -110,6 +116,23 @@ async def test_a_store_without_conditional_writes_takes_backups_and_overwrites_n
 async def test_without_keys_the_role_of_the_machine_is_used(cloud: CloudMock) -> None:
     await open_store(cloud.url, {"endpoint": cloud.endpoint}).put("prod/a", b"x")
     assert cloud.files == {"etcd/prod/a": b"x"} and ROLE_TOKEN in cloud.logins[-1]
+
+
+@pytest.mark.parametrize("cloud", ["gs"], indirect=True)
+async def test_the_key_of_a_service_account_signs_the_requests(
+    cloud: CloudMock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    key = rsa.generate_private_key(65537, 2048).private_bytes(
+        pem.Encoding.PEM, pem.PrivateFormat.PKCS8, pem.NoEncryption()
+    )
+    account = {"type": "service_account", "client_email": "a@b.invalid", "private_key_id": "1"}
+    file = tmp_path / "google.json"
+    file.touch(0o600)
+    file.write_text(json.dumps(account | {"private_key": key.decode()}))
+    await open_store(cloud.url, {"endpoint": cloud.endpoint, "credentials-file": str(file)}).list()
+    monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(file))
+    await open_store(cloud.url, {"endpoint": cloud.endpoint}).list()
+    assert [each[:10] for each in cloud.logins] == ["Bearer eyJ"] * 2 and not cloud.role_requests
 
 
 async def test_the_role_of_a_pod_is_used(

@@ -17,7 +17,9 @@ else:
     from backports import zstd
 
 PIECE = 1 << 20
-LEVEL = 1  # as fast as etcd sends; higher levels save little more
+# The positive levels need twice the time for values that are compressed or encrypted already, and
+# would not keep up with a snapshot.
+STREAM_LEVEL = -1
 Write = Callable[[bytes], object]
 
 
@@ -96,7 +98,7 @@ def seal(pieces: Iterable[bytes], write: Write, recipients: Sequence[str]) -> No
 
 
 def _compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    compressor = zstd.ZstdCompressor(LEVEL)
+    compressor = zstd.ZstdCompressor(STREAM_LEVEL)
     for piece in pieces:
         yield compressor.compress(piece)
     yield compressor.flush()
@@ -137,7 +139,7 @@ def unseal(pieces: Iterable[bytes], write: Write, identities: Sequence[AgeIdenti
 
 
 def sealed(content: bytes, recipients: Sequence[str]) -> bytes:
-    return pyrage.encrypt(zstd.compress(content, LEVEL), recipients_of(recipients))
+    return pyrage.encrypt(zstd.compress(content), recipients_of(recipients))
 
 
 def unsealed(content: bytes, identities: Sequence[AgeIdentity], most: int) -> bytes:
