@@ -54,6 +54,17 @@ def test_the_same_command_finishes_after_a_kill_at_any_request(begin, command):
     assert moment > 1
 
 
+def test_scaling_goes_on_if_the_first_new_member_was_added_but_not_started(begin):
+    user = begin(in_pods=True)
+    user.site.write(user.site.read() | {"members": 5})
+    assert user.type("apply", killed_at="add etcd-3").code == KILLED
+    assert user.type("apply").code == 0, user.transcript[-1]
+    require_settled(user)
+    user.site.write(user.site.read() | {"members": 3})
+    assert user.type("apply --remove etcd-3 --remove etcd-4").code == 0, user.transcript[-1]
+    require_settled(user)
+
+
 @pytest.mark.parametrize("loss", ["wipe", "delete claim", "lose"])
 def test_a_lost_member_is_replaced_without_an_edit_of_the_file(begin, loss):
     user = begin(in_pods=True)

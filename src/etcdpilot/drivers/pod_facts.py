@@ -15,6 +15,7 @@ from etcdpilot.drivers import host_facts
 from etcdpilot.drivers.pod_claims import claims_in
 from etcdpilot.drivers.pod_objects import MemberObjects, annotations_of
 from etcdpilot.kube.interface import KubeObject
+from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.files import FileObservation
@@ -27,7 +28,7 @@ from etcdpilot.model.state.observation import (
     ServiceObservation,
 )
 from etcdpilot.model.state.pods import MemberPod
-from etcdpilot.rendering.pods import NO_DATA, RELEASE_ANNOTATION, pods_of
+from etcdpilot.rendering.pods import NO_DATA, RELEASE_ANNOTATION, STATEFUL_SET_FILE, pods_of
 
 IMAGE_FAILURES = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 PASSING = ("ContainerCreating", "PodInitializing", "CrashLoopBackOff")  # the log explains a crash
@@ -165,6 +166,14 @@ def release_in(pod: KubeObject) -> Known[Version] | Unknown:
         return Unknown("its pod does not name its release")
 
 
+def configured_release(found: MemberObjects) -> Known[Version] | Absent | Unknown:
+    """That of its next start, also if it has no StatefulSet yet."""
+    try:
+        return release_in(found.document(STATEFUL_SET_FILE)["spec"]["template"])
+    except (HostFailed, KeyError):
+        return Absent()
+
+
 def file_of(path: str, mode: int, content: bytes, *, with_text: bool) -> FileObservation:
     text = content.decode(errors="replace") if with_text else ""
     return FileObservation(path, mode, "", len(content), hashlib.sha256(content).hexdigest(), text)
@@ -176,12 +185,11 @@ def observation_of(
     """`refusal`: why Kubernetes has not created its pod."""
     claim, pod, files = found.claim, found.pod, tuple(files)
     size = claim.size if claim else pods_of(found.wanted).storage_size
-    template = found.stateful_set["spec"]["template"] if found.stateful_set else None
     return HostObservation(
         machine=Machine("", "", 0, 0, 0, time.time(), False, (), int(amount(size))),
         files=files,
         certificates=tuple(host_facts.certificates(files)),
-        binary=release_in(template) if template else Absent(),
+        binary=configured_release(found),
         service=service_of(found, log),
         process=process_of(pod),
         data=data_in(found),
