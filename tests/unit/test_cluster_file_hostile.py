@@ -121,6 +121,20 @@ SAMPLE: dict[str, Any] = {
         "region": "eu-1",
         "credentials-file": "s3.ini",
         "ca-file": "s3-ca.pem",
+        "account": "backups",
+        "copy": {
+            "store": "az://container/etcd",
+            "endpoint": "https://blobs.example.com",
+            "region": "eu-2",
+            "account": "copies",
+            "credentials-file": "azure.txt",
+            "ca-file": "azure-ca.pem",
+        },
+        "encrypt-to": ["age1yhqwnp63tfc3nj6ruvnhe784jjm7yfp4k34dzcf6w5ncf9c7paqqaath5t"],
+        "local-key": "false",
+        "signed-by": [
+            "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAICQ6MJWOBNnI21BMMCj5+m/X4deGA1ku92e+IB2BPAr4"
+        ],
         "recovery-key": "A" * 43 + "=",
         "keep": {"last": "3", "hourly": "24", "daily": "7", "weekly": "4", "monthly": "12"},
         "on-members": {"directory": "/srv/snapshots", "schedule": "12h", "keep": "5"},
@@ -432,7 +446,7 @@ def names_local_file(path: Path) -> bool:
         case (
             ("tls", "given" | "signer", _)
             | (*_, "ssh", "identity")
-            | ("backup", "credentials-file" | "ca-file")
+            | ("backup", *_, "credentials-file" | "ca-file")
             | ("adopted", "ca-key-file")
             | ("hosts", "kubernetes", "kubeconfig")
             | ("consumers", _, "template")

@@ -9,7 +9,9 @@ from contextlib import suppress
 from etcdpilot.backups.catalogue import keep_backup, stored_v2_size
 from etcdpilot.backups.checking import backups, digest_of, stored_file
 from etcdpilot.backups.interface import NotThere, SnapshotStore, StoreFailed, read_all
+from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import STATE_EXPORT
 
 
@@ -34,6 +36,8 @@ def lacking(
 
 async def catch_up(new: Manifest, first: SnapshotStore, second: SnapshotStore) -> tuple[str, ...]:
     """Returns warnings about older backups that are damaged, which must not hold up newer ones."""
+    if _place(first) == _place(second):
+        raise SpecError(f"`backup.copy` names the first store, {first.url}.")
     await second.require_usable()
     stored = [(await backups(each, new.cluster)).backups for each in (first, second)]
     warnings = []
@@ -45,6 +49,11 @@ async def catch_up(new: Manifest, first: SnapshotStore, second: SnapshotStore) -
                 raise
             warnings.append(f"{manifest.name} was not copied. {error.what} {error.why}".strip())
     return tuple(warnings)
+
+
+def _place(store: SnapshotStore) -> tuple[str, str]:
+    """Two providers may have buckets of the same name."""
+    return store.url, store.access.endpoint if isinstance(store, ObjectStore) else ""
 
 
 async def copy_backup(manifest: Manifest, first: SnapshotStore, second: SnapshotStore) -> None:

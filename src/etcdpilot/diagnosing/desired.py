@@ -187,7 +187,7 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "BAK-007",
                 Severity.ERROR if lag > 2 * (found.wanted_every or lag) else Severity.WARNING,
                 CLUSTER,
-                f"The second store, {copy.store}, has lacked the newest backup for {in_words(lag)}.",
+                f"The second store, {copy.store}, has lagged behind since {copy.behind_since:%Y-%m-%d %H:%M} UTC.",
                 copy.problem or "The last copy was interrupted.",
                 "Take a backup, which also copies those that were missed: "
                 + Command("backup save"),
