@@ -84,7 +84,8 @@ def of_etcd(folder: Path, *, with_shell: bool = False) -> PodImage:
         f"usr/local/bin/{each.name}": each for each in folder.glob("etcd*")
     }
     if with_shell:
-        files |= {f"bin/{name}": Path("/bin", name) for name in ("sh", "cat", "sleep", "mkdir")}
+        tools = ("sh", "cat", "sleep", "mkdir", "gzip")
+        files |= {f"bin/{name}": Path("/bin", name) for name in tools}
     files |= _libraries(each for each in files.values() if isinstance(each, Path))
     layer = PackedLayer({**files, "etc/passwd": _USERS})
     config = {"Env": ["PATH=/usr/local/bin:/usr/bin:/bin"], "Cmd": ["/usr/local/bin/etcd"]}

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import secrets
+import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -59,11 +60,13 @@ NEEDS_TOOLS = Remedy(
 )
 
 # $1 the data directory. The database comes first, because its changes are in the log before.
+# A WAL file has 64 MB, mostly zeros, so gzip shortens the outage if the image has it.
 LIST = r"""
 cd -- "$1" || exit
 for file in member/snap/db member/snap/*.snap member/snap/*.snap.db member/wal/*.wal; do
     [ ! -f "$file" ] || [ -L "$file" ] || echo "$file"
 done
+command -v gzip >/dev/null && echo gzip || :
 """
 COPYING = "copying its data"
 
@@ -180,12 +183,12 @@ class PodData:
                 listing = self.helpers.run(name, ("sh", "-c", LIST, "sh", data), COPYING)
                 files = (await asyncio.wait_for(listing, STALLED_SECONDS)).stdout.split()
                 for file in filter(KEPT.fullmatch, map(os.fsdecode, files)):
-                    await self._fetch(name, f"{data}/{file}", into / file)
-            except TimeoutError:
-                raise self.helpers.failed(COPYING, "It has stalled.") from None
+                    await self._fetch(name, f"{data}/{file}", into / file, b"gzip" in files)
+            except (TimeoutError, zlib.error) as error:
+                raise self.helpers.failed(COPYING, f"{str(error) or 'It has stalled'}.") from None
 
-    async def _fetch(self, pod: str, path: str, place: Path) -> None:
-        loop = asyncio.get_running_loop()
+    async def _fetch(self, pod: str, path: str, place: Path, with_gzip: bool) -> None:
+        loop, unpacking = asyncio.get_running_loop(), zlib.decompressobj(wbits=31)
         with writing(place):
             make_directory(place.parent)
             place.touch(0o600, exist_ok=False)
@@ -193,12 +196,16 @@ class PodData:
             async with asyncio.timeout(STALLED_SECONDS) as limit:
 
                 async def keep(piece: bytes) -> None:
+                    rest = memoryview(unpacking.decompress(piece) if with_gzip else piece)
                     with writing(place):
-                        while piece:
-                            piece = piece[copy.write(piece) :]
+                        while rest:
+                            rest = rest[copy.write(rest) :]
                     limit.reschedule(loop.time() + STALLED_SECONDS)
 
-                await self.helpers.run(pod, ("cat", path), COPYING, keep)
+                command = ("gzip", "-1", "-c", path) if with_gzip else ("cat", path)
+                await self.helpers.run(pod, command, COPYING, keep)
+        if with_gzip and not unpacking.eof:
+            raise self.helpers.failed(COPYING, f"The end of {place.name} is missing.")
 
     async def v2_data(self) -> Known[str] | Absent | Unknown:
         pod = await self.own_pod()

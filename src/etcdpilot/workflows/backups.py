@@ -77,6 +77,9 @@ async def completed(saved: Saved, context: ClusterContext, store: SnapshotStore)
     wanted, root = context.wanted, context.state.root
     if note := await keep_state_copy(wanted, root, store, saved.manifest):
         saved = replace(saved, notes=(*saved.notes, note))
+    if context.state.places.is_shared and store.url == context.state.backups.absolute().as_uri():
+        warning = "Only this machine or pod has this backup. To share backups, set backup.store in the cluster file."
+        saved = replace(saved, warnings=(*saved.warnings, warning))
     if is_first_store(store, wanted, root):
         saved = await with_copy(saved, wanted, context.state, store)
     return saved

@@ -44,7 +44,10 @@ if TYPE_CHECKING:
 )
 def drill(call: Invocation, url: str | None, name: str, etcd: str | None, members: int) -> None:
     """Restore a backup into a temporary cluster on this machine, and compare every key with the
-    backup. Exits with 1 if keys differ."""
+    backup. Exits with 1 if keys differ.
+
+    For members in pods, it uses a temporary pod, unless --etcd or --members is given.
+    """
     found, at = asyncio.run(run_drill(Finder(call.file, call.state, url), name, etcd, members))
     click.echo(documents.dump(as_document(found, at)) if call.wants_json else as_text(found))
     sys.exit(0 if found.holds else 1)

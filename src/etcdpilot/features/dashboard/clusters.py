@@ -18,6 +18,8 @@ from etcdpilot.features.dashboard.questions import Questions
 from etcdpilot.features.dashboard.samples import Samples
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.selection import Selection
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE
 from etcdpilot.state.runs import FOLDER as RUNS
 from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.status import status_of_cluster
@@ -147,10 +149,8 @@ class WatchedCluster:
         """Changes with the cluster file, and with the certificates of etcdpilot itself."""
         if not isinstance(self.chosen, SelectedCluster):
             return None
-        state = self.chosen.state
-        return [
-            mark_of(each) for each in (self.chosen.file, state / "client.crt", state / "ca.crt")
-        ]
+        state = StateFolder(self.chosen.state)
+        return [mark_of(self.chosen.file), state.read(OPERATOR_CERTIFICATE), state.read(CLIENT_CA)]
 
     def _take(self, found: Status) -> None:
         self.status, self.status_at, self.problem = found, time.time(), None

@@ -43,7 +43,7 @@ async def proof(what: str, where: str, trying: Awaitable[None]) -> Proof:
 
 
 async def log_in(context: ClusterContext, name: str) -> None:
-    await context.hosts.host(name)
+    await context.hosts.reach(name)
 
 
 async def ask_members(context: ClusterContext) -> None:

@@ -1,0 +1,58 @@
+"""The Secrets of programs in Kubernetes."""
+
+from __future__ import annotations
+
+import base64
+
+from lab.kubernetes.namespaces import Namespace
+from tests.extent import only_long
+from tests.kubernetes.pods.test_playground import RESTRICTED
+from tests.kubernetes.pods.with_data import ClusterWithData
+
+pytestmark = only_long
+
+
+def reading_deployment(namespace: Namespace) -> dict:
+    container = {
+        "name": "it",
+        "image": namespace.playground.etcd_image("3.5", with_shell=True),
+        "command": ["sleep", "3600"],
+        "volumeMounts": [{"name": "etcd", "mountPath": "/etcd"}],
+        "securityContext": RESTRICTED,
+    }
+    pod = {
+        "containers": [container],
+        "volumes": [{"name": "etcd", "secret": {"secretName": "etcd"}}],
+        "terminationGracePeriodSeconds": 1,
+    }
+    labels = {"app": "milvus"}
+    template = {"metadata": {"labels": labels}, "spec": pod}
+    spec = {"selector": {"matchLabels": labels}, "template": template}
+    about = {"name": "milvus"}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": about, "spec": spec}
+
+
+def test_clients_in_other_namespaces_follow_a_rotation_of_the_cas(namespace: Namespace) -> None:
+    with namespace.playground.namespace(namespace.laptop.folder / "apps") as apps:
+        cluster = ClusterWithData(
+            namespace,
+            "auth: {users: [{name: other, roles: [root]}, {name: Jo Doe, login: password}]}\n"
+            "consumers:\n  - {program: other}\n"
+            f"  - {{program: milvus, namespace: {apps.name}, secret: etcd, workloads: [deployment/milvus]}}\n",
+        )
+        apps.apply(reading_deployment(apps))
+        cluster.build()
+        (of_user,) = (x for x in namespace.list("secret") if "jo-doe" in x["metadata"]["name"])
+        assert base64.b64decode(of_user["data"]["username"]) == b"Jo Doe"
+        before = apps.get("secret", "etcd")["data"]
+        with cluster.client():
+            cluster.run("pki", "rotate-ca", "--yes")
+        after = apps.get("secret", "etcd")["data"]
+        assert all(after[key] != before[key] for key in ("ca.crt", "tls.crt", "tls.key"))
+        files = ["--cacert=/etcd/ca.crt", "--cert=/etcd/tls.crt", "--key=/etcd/tls.key"]
+        url = base64.b64decode(after["endpoints"]).decode()
+        apps.wait_until_ready(1)
+        etcdctl = ("exec", "deployment/milvus", "--", "etcdctl", *files, f"--endpoints={url}")
+        assert apps.kubectl(*etcdctl, "put", "by-dev/meta", "1") == "OK\n"
+        assert apps.kubectl(*etcdctl, "put", "elsewhere", "1", check=False) == ""
+        cluster.require_nothing_to_do()

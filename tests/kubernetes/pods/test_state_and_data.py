@@ -1,0 +1,101 @@
+"""The state in a Secret, the Lease, and the failures around data that users report most.
+
+The tests share one cluster, and each leaves it healthy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from lab.kubernetes.playground import Playground
+from tests.kubernetes.pods.pod_cluster import until
+from tests.kubernetes.pods.with_data import CONFIRMED, ClusterWithData
+
+QUOTA = 6 << 20
+
+
+@pytest.fixture(scope="module")
+def cluster(
+    kubernetes: Playground, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ClusterWithData]:
+    with kubernetes.namespace(tmp_path_factory.mktemp("pods")) as namespace:
+        made = ClusterWithData(namespace)
+        made.laptop.edit(("quota-backend-bytes: 2GiB", f"quota-backend-bytes: {QUOTA}"))
+        yield made.build()
+
+
+def test_a_fresh_laptop_manages_the_cluster_and_gets_no_key_of_a_ca(
+    cluster: ClusterWithData,
+) -> None:
+    fresh = cluster.fresh_laptop()
+    fresh.require_nothing_to_do()
+    assert "start etcd-0" in fresh.run("journal")
+    assert not fresh.laptop.state.exists()
+    fresh.run("ctl", "--", "put", "greeting", "hello")
+    files = {path.name for path in fresh.laptop.state.rglob("[!.]*")}
+    assert files == {"ca.crt", "client.crt", "client.key"}
+    assert "ownerReferences" not in cluster.namespace.get("secret", "prod-state")["metadata"]
+
+
+def test_two_commands_never_change_the_cluster_at_the_same_time(cluster: ClusterWithData) -> None:
+    before = cluster.uids()
+    with cluster.locked_by_another():
+        said = cluster.run("restart", "--yes", code=3)
+    assert "Another etcdpilot is changing this cluster: upgrade 3.7, process" in said
+    assert cluster.uids() == before
+    assert cluster.namespace.get("lease", "prod-lock") is None
+
+
+def test_a_restore_waits_for_a_person_and_then_reaches_every_member(
+    cluster: ClusterWithData,
+) -> None:
+    cluster.run("kv", "put", "color", "green")
+    cluster.run("backup", "save")
+    cluster.run("kv", "put", "color", "red")
+    before = cluster.claims()
+    with cluster.client():
+        assert "--yes-i-mean prod" in cluster.run("restore", "latest", "--yes", code=3)
+    assert cluster.claims() == before
+
+    cluster.kill_at("after:1+1.5", "restore", "latest", *CONFIRMED)
+    assert "prod is restored and verified" in cluster.run("restore", "latest", *CONFIRMED)
+    assert "green" in cluster.run("kv", "get", "color")
+    claims = cluster.claims()
+    assert {claims.pop(name) for name in before if before[name] == "current"} == {"aside"}
+    assert [x for x in claims.values() if x != "aside"] == ["current"] * 3
+    until(lambda: not cluster.helpers(), 120)
+
+
+def test_a_lost_quorum_comes_back_from_the_survivor_with_every_write(
+    cluster: ClusterWithData,
+) -> None:
+    """The members fail one after the other, so the survivor has all that was acknowledged."""
+    with cluster.client():
+        cluster.lose_volume("etcd-0")
+        until(
+            lambda: cluster.laptop.run("kv", "put", "two", "left", code=None).returncode == 0, 120
+        )
+        cluster.lose_volume("etcd-1")
+        kept = cluster.claim_of("etcd-2")
+        assert "etcdpilot recover quorum" in cluster.run("apply", "--yes", code=3)
+        assert f"pvc/{kept}" in cluster.run("recover", "quorum", *CONFIRMED)
+        cluster.wait_until_healthy()
+    assert (cluster.namespace.volume_of(kept)).exists()
+    cluster.require_nothing_to_do()
+
+
+def test_a_full_database_takes_writes_again(cluster: ClusterWithData) -> None:
+    for pod in cluster.pods().values():
+        assert "--auto-compaction-retention=1h" in pod["spec"]["containers"][0]["args"]
+
+    def is_full() -> bool:
+        done = cluster.laptop.run("ctl", "--", "put", "large", stdin="x" * 1400_000, code=None)
+        return "database space exceeded" in done.stderr
+
+    with cluster.client():
+        until(is_full, 300)
+        assert "etcdpilot recover nospace" in cluster.run("status", code=1)
+        cluster.run("recover", "nospace", "--yes")
+        cluster.run("kv", "put", "after", "all")
