@@ -424,7 +424,7 @@ def test_no_backups_are_scheduled_with_the_state_directory_of_no_cluster(tmp_pat
     write_built_cluster(tmp_path)
     wrong = tmp_path / ".etcdpilot"
     refused = run_schedule(tmp_path, "daily", "--cron", "--state", str(wrong)).exception
-    assert isinstance(refused, SpecError) and f"{wrong} has no records" in refused.why
+    assert isinstance(refused, SpecError) and f"no records of prod in {wrong}" in refused.why
     assert (tmp_path / "cluster.yaml").read_text() == ON_HOSTS
 
 

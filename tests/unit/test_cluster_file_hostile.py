@@ -169,6 +169,12 @@ SAMPLE: dict[str, Any] = {
             "etcd-user": "billing",
         },
         {"program": "patroni", "pause": "false"},
+        {
+            "program": "patroni",
+            "name": "db",
+            "hosts": ["192.0.2.51"],
+            "restart": "systemctl restart patroni",
+        },
     ],
     "auth": {
         "enabled": "true",
@@ -291,6 +297,14 @@ IN_PODS: dict[str, Any] = {
             "cluster-domain": "cluster.example",
         },
     },
+    "consumers": [
+        {
+            "program": "apisix",
+            "secret": "etcd",
+            "namespace": "gateway",
+            "workloads": ["deployment/apisix"],
+        }
+    ],
 }
 
 # No field needs any of these values. They could break out of quotes, of a line or of a directory,
