@@ -126,7 +126,8 @@ class PodCluster:
 
 
 def most_down(events: list[Any]) -> int:
-    """How many voters were ever down at once. One that does not come back was removed."""
+    """How many voters were ever down at once. One that does not come back was removed: until it
+    is stopped, the kubelet starts it again and again."""
     assert events
 
     def runs(event: Any) -> bool:
@@ -136,13 +137,18 @@ def most_down(events: list[Any]) -> int:
         is_voter = pod["metadata"]["labels"]["etcdpilot.invalid/voter"] == "true"
         return is_voter and not is_ending and any("running" in each for each in states)
 
-    changes = [(each["object"]["metadata"]["name"], runs(each)) for each in events]
+    def claim(event: Any) -> str:
+        volumes = event["object"]["spec"]["volumes"]
+        return next(x["persistentVolumeClaim"]["claimName"] for x in volumes if x["name"] == "data")
+
+    last = {claim(each): each["type"] for each in events}
+    changes = [(claim(each), runs(each)) for each in events if last[claim(each)] != "DELETED"]
     seen, down, most = set(), set(), 0
-    for place, (name, is_up) in enumerate(changes):
+    for name, is_up in changes:
         if is_up:
             seen.add(name)
             down.discard(name)
-        elif name in seen and (name, True) in changes[place:]:
+        elif name in seen:
             down.add(name)
         most = max(most, len(down))
     return most
