@@ -78,6 +78,13 @@ def test_a_lost_member_is_replaced_without_an_edit_of_the_file(begin, loss):
     assert user.site.read() == file
 
 
+def test_the_advice_for_a_lost_node_names_no_host(begin):
+    user = begin(in_pods=True)
+    fault(user, "lose", 1)
+    user.world.pass_time(60)
+    assert user.type("apply").text.endswith("etcdpilot member replace etcd-1\n")
+
+
 @pytest.mark.parametrize(
     "command",
     [

@@ -546,7 +546,9 @@ def require_complete(outcome: ChangeOutcome) -> None:
         remedy=workable(
             Remedy(
                 "Start the host and run this again. If the machine is gone for good, replace the member:",
-                Command("member replace {} --host HOST", names[0]),
+                Command("member replace {}", names[0]).plus(
+                    "--host HOST" if outcome.wanted.abilities.needs_host else ""
+                ),
             ),
             UpgradeFirst.of(outcome.wanted, oldest, names) if oldest else None,
         ),
