@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from lab import Lab
-from tests.extent import LONG
+from lab.probes import until
+from tests.extent import LONG, only_long
 from tests.hosts.site import ETCD, ETCDPILOT, Site, bring_programs
 
 ROOT = Path(__file__).parent.parent.parent
@@ -53,6 +54,35 @@ def test_a_systemd_timer_on_another_host_maintains_the_cluster(three_hosts: Lab)
     assert ".db" in said.splitlines()[-1] or ".db" in said.splitlines()[-2], said
     log = controller.journal("etcdpilot-upkeep-prod.service")
     assert "✓ backup" in log and "✓ test-restore" in log
+
+
+WITH_RECORDER = """
+set -e
+cd /srv
+"$1" up --members 1 --etcd "$2"
+echo 'backup: {store: /srv/backups, stream: true}' >> .etcdpilot/dev/cluster.yaml
+"$1" upkeep install
+"""
+
+
+@only_long
+def test_a_service_records_changes_as_long_as_the_cluster_file_asks_for_it(
+    three_hosts: Lab,
+) -> None:
+    three_hosts.clean(1)
+    host, unit = three_hosts.hosts[0], "etcdpilot-stream-dev.service"
+    assert ETCD is not None
+    host.share(Path(sys.base_prefix), ROOT, Path(sys.prefix), ETCD.directory)
+    said = host.output_of(f"sh -c {shlex.quote(WITH_RECORDER)} - {ETCDPILOT} {ETCD.directory} 2>&1")
+    assert f"{unit} was started" in said and host.show(unit, "UnitFileState") == "enabled"
+    until(lambda: "Recording from the snapshot" in host.journal(unit), 180)
+    host.output_of(f"systemctl kill --signal=KILL {unit}")
+    until(lambda: "Continuing after revision" in host.journal(unit), 180)
+    host.output_of(f"cd /srv; {ETCDPILOT} kv put a recorded")
+    host.output_of("sed -i 's/, stream: true//' /srv/.etcdpilot/dev/cluster.yaml")
+    assert "the recorder is removed" in host.output_of(f"cd /srv; {ETCDPILOT} upkeep install")
+    assert host.show(unit, "ActiveState") == "inactive"
+    assert host.output_of(f"cd /srv; {ETCDPILOT} kv get a --at latest --raw").endswith("recorded")
 
 
 @pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1: takes half an hour")

@@ -163,6 +163,7 @@ FAULTS = (
         exported={"etcdpilot_backup_timestamp_seconds": always(-10 * 86400)},
         member="",
     ),
+    Fault("EtcdChangesNotRecorded", "1m", "3m", exported=finding("BAK-006", "warning")),
     Fault("EtcdConfigurationDiffers", "50m", "70m", exported=finding("TOOL-001")),
     Fault("EtcdFinding", "14m", "16m", exported=finding("CLU-001")),
     Fault(

@@ -58,7 +58,7 @@ LEFT_OUT = {
     ),
     "it reads and writes keys like any client": ("kv", "ctl", "check perf"),
     "it runs programs on this machine or measures real hosts": (
-        *("backup drill", "upkeep install", "check hosts"),
+        *("backup drill", "backup stream", "upkeep install", "check hosts"),
     ),
     "it serves a browser, and carries out the plans of drawn commands": ("dashboard",),
 }

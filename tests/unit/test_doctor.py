@@ -36,6 +36,7 @@ from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.peers import OpenConnections, PeerListener, SigningCa
 from etcdpilot.model.reports.status import Backups, MissingSchedule
+from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.spec.backups import LastCopy
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
@@ -539,6 +540,27 @@ FAULTS: dict[str, Fault] = {
     "a signer that only this machine knows": (
         cluster_evidence(**desired(backups=Backups(None, None, None, signers=("ssh-ed25519 A",)))),
         "BAK-009",
+        "cluster",
+    ),
+    "a recorder that has stopped": (
+        cluster_evidence(**desired(backups=Backups(None, None, None, recording=Recording()))),
+        "BAK-005",
+        "cluster",
+    ),
+    "a gap in the recorded changes": (
+        cluster_evidence(
+            **desired(
+                backups=Backups(
+                    None,
+                    None,
+                    None,
+                    recording=Recording(
+                        until=NOW, gaps=(StreamGap(1, 5, NOW, NOW, "a compaction"),)
+                    ),
+                )
+            )
+        ),
+        "BAK-006",
         "cluster",
     ),
     "a backup on a host failed": (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -19,6 +20,14 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
+from etcdpilot.console.moments import (
+    IGNORE_HASH,
+    at_option,
+    later_recording,
+    one_moment,
+    revision_option,
+    snapshot_or_moment,
+)
 from etcdpilot.console.restores import (
     CONFIRMED,
     KEEP_REVISIONS,
@@ -30,6 +39,7 @@ from etcdpilot.console.restores import (
 from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.moments import PastMoment
 from etcdpilot.workflows.selected import SelectedCluster
 
 
@@ -38,6 +48,9 @@ from etcdpilot.workflows.selected import SelectedCluster
 @click.argument(
     "snapshot_name", metavar="[FILE|NAME|latest]", required=False, shell_complete=complete_backups
 )
+@at_option("Restore the cluster as it was at")
+@revision_option("Restore the cluster as it was at")
+@IGNORE_HASH
 @click.option(
     "--to",
     "into",
@@ -73,6 +86,9 @@ def restore(
     call: Invocation,
     url: str | None,
     snapshot_name: str | None,
+    at: PastMoment | None,
+    revision: int | None,
+    ignore_hash: bool,
     into: str | None,
     lost: tuple[str, ...],
     without_checksum: bool,
@@ -80,15 +96,15 @@ def restore(
     keep_revisions: bool,
     meant: str | None,
 ) -> None:
-    """Restore the whole cluster from a backup. The cluster loses everything that was written after
-    the backup.
+    """Restore the whole cluster from a backup, or to a recorded moment. The cluster loses
+    everything that was written after that.
 
     All members stop for a moment and start as a new cluster. The old data is renamed and stays on
     the hosts. FILE may be encrypted, compressed, an archive, or a data directory, whose WAL is
     applied.
 
-    Without FILE, an interrupted restore continues. To bring back only some keys, see `kv
-    export --backup`.
+    Without FILE or a moment, an interrupted restore continues. To bring back only some keys, see
+    `kv undo`.
     """
     from etcdpilot.workflows.execute import execute
     from etcdpilot.workflows.recovering import RestoreOptions
@@ -106,23 +122,29 @@ def restore(
         )
 
     async def restore_named(word: str) -> None:
-        async with Finder(call.file, call.state, url).snapshot(word) as found:
+        finder = Finder(call.file, call.state, url)
+        async with snapshot_or_moment(finder, word, moment, ignore_hash=ignore_hash) as found:
+            if word == "latest" and not into and (advice := later_recording(finder, found)):
+                say(advice, err=True)
             terms = terms_for(
                 source_state(call),
                 found.manifest,
                 without_checksum=without_checksum,
                 of_another=of_another,
             )
+            terms = replace(terms, is_moment=moment is not None)
             await restore_from(SnapshotFile(found.path, found.name, terms, found.is_temporary))
 
+    moment = one_moment(at, revision, snapshot_name)
+    continues = snapshot_name is None and moment is None
     chosen = select_target()
-    if snapshot_name is None and (last := completed_restore(chosen.state)):
+    if continues and (last := completed_restore(chosen.state)):
         if call.prints_text:
             click.echo(
                 f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
             )
         return
-    asyncio.run(restore_from(None) if snapshot_name is None else restore_named(snapshot_name))
+    asyncio.run(restore_from(None) if continues else restore_named(snapshot_name or ""))
     if call.prints_text:
         say(after_text(chosen.wanted, completed_restore(chosen.state)))
 

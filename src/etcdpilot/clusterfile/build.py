@@ -109,9 +109,15 @@ def backup(section: Document | None) -> BackupSpec | None:
     if section is None:
         return None
     from etcdpilot.libs.snapshot.values import RetentionPolicy
-    from etcdpilot.model.spec.backups import BackupKeys, BackupSpec, OnMembers, StoreSpec
+    from etcdpilot.model.spec.backups import (
+        BackupKeys,
+        BackupSpec,
+        OnMembers,
+        StoreSpec,
+        StreamSpec,
+    )
 
-    copy = section["copy"]
+    copy, stream = section["copy"], section["stream"]
     return BackupSpec(
         store=section["store"],
         options=tuple(section["options"].items()),
@@ -123,6 +129,7 @@ def backup(section: Document | None) -> BackupSpec | None:
         keys=BackupKeys(
             tuple(section["encrypt_to"]), tuple(section["signed_by"]), section["local_key"]
         ),
+        stream=stream and StreamSpec(timedelta(seconds=stream["keep"])),
         copy=copy and StoreSpec(copy["store"], tuple(copy["options"].items())),
     )
 

@@ -20,6 +20,7 @@ from etcdpilot.clusterfile.pod_members import use_pods
 from etcdpilot.clusterfile.upkeep import fill_upkeep
 from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.model.addresses import bracketed, is_address
+from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import UNREAD_ADDRESS
 from etcdpilot.model.spec.given import requested_files
 
@@ -105,6 +106,8 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> Document:
         "scheduled": backup.schedule is not None,
         "recovery_key": backup.recovery_key or "",
         "keep": backup.keep.model_dump(exclude_none=True) if backup.keep else None,
+        "stream": backup.stream
+        and {"keep": (backup.stream.keep or StreamSpec().keep).total_seconds()},
         "on_members": {
             "directory": own_backups.directory or "",
             "schedule": own_backups.schedule or schedule,

@@ -56,6 +56,7 @@ from etcdpilot.clusterfile.sections import (
     as_map,
     as_package,
     optional,
+    read_flag,
     split_at_commas,
 )
 from etcdpilot.clusterfile.sections import SshSection as SshSection
@@ -388,6 +389,18 @@ class OnMembersSection(Section):
     )
 
 
+def as_switch(value: object) -> object:
+    """`true` is short for a section with its defaults, and `false` for none."""
+    flag = read_flag(value)
+    return ({} if flag else None) if isinstance(flag, bool) else value
+
+
+class StreamSection(Section):
+    """Continuous backup, which `upkeep install` runs as a service. `stream: true` is enough."""
+
+    keep: Duration | None = optional("How far back every moment can be restored.", "2d")
+
+
 class BackupSection(StoreSection):
     """Where backups go, how often they are taken, and which ones stay."""
 
@@ -411,6 +424,7 @@ class BackupSection(StoreSection):
         "of the state directory. If this machine is lost, another one can manage the cluster with this copy."
     )
     on_members: OnMembersSection | None = None
+    stream: Annotated[StreamSection | None, BeforeValidator(as_switch)] = None
 
 
 class AccessSection(Section):

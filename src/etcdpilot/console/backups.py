@@ -408,7 +408,7 @@ def pruned_text(pruned: Pruned, *, done: bool) -> str:
         for each in reversed(pruned.kept)
     ]
     lines += gone_lines(pruned, "deleted" if done else "delete")
-    if not pruned.gone and not (pruned.copy and pruned.copy.gone):
+    if not pruned.has_gone and not (pruned.copy and pruned.copy.has_gone):
         lines.append("No old backups to delete.")
     elif not done:
         lines.append("Nothing was deleted. To delete them, add --yes.")
@@ -417,8 +417,10 @@ def pruned_text(pruned: Pruned, *, done: bool) -> str:
 
 def gone_lines(pruned: Pruned, word: str) -> list[str]:
     lines = [f"  {word}  {clean(manifest.name)}" for manifest in pruned.gone]
+    if pruned.segments:
+        lines.append(f"  {word}  {plural(pruned.segments, 'segment')} of recorded changes")
     lines += [f"! {ONLY_HIDDEN}"] if pruned.only_hidden else []
-    if pruned.copy is not None and pruned.copy.gone:
+    if pruned.copy is not None and pruned.copy.has_gone:
         lines += [f"In the second store, {clean(pruned.copy.url)}:", *gone_lines(pruned.copy, word)]
     return lines + [f"! {clean(warning)}" for warning in pruned.warnings]
 
@@ -429,6 +431,7 @@ def pruned_document(pruned: Pruned, *, done: bool) -> dict[str, Any]:
             {"name": each.manifest.name, "reasons": list(each.reasons)} for each in pruned.kept
         ],
         "gone": [manifest.name for manifest in pruned.gone],
+        "segments": pruned.segments,
         "only_hidden": pruned.only_hidden,
         "copy": pruned.copy and pruned_document(pruned.copy, done=done),
         "warnings": list(pruned.warnings),

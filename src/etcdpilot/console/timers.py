@@ -47,6 +47,19 @@ def print_installed(done: TimerChange) -> None:
         click.echo("\n".join(f"  removed {file}" for file in done.removed))
     if done.installed:
         say(installed_text(done.installed))
+    if done.recorder:
+        unit, sudo = done.recorder.timer, "sudo " if os.environ.get("SUDO_UID") else ""
+        click.echo(f"{mark(True)} {unit} was started, to record every change")
+        click.echo("\n".join(f"  wrote {file}" for file in done.recorder.files))
+        click.echo(f"  Its log: {sudo}journalctl -u {unit}")
+    if done.recorder_removed:
+        click.echo("The cluster file has no `backup.stream`, so the recorder is removed:")
+        click.echo("\n".join(f"  removed {file}" for file in done.recorder_removed))
+    if done.lacks_recorder:
+        advice = (
+            "! Cron cannot keep the recorder for `backup.stream` running. Let a supervisor run:"
+        )
+        say(Remedy(advice, Command("backup stream")), err=True)
 
 
 def print_removed(done: TimerChange) -> None:

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from datetime import timedelta
 
+from etcdpilot.diagnosing import recording
 from etcdpilot.diagnosing.access import refused_login
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
@@ -221,4 +222,13 @@ def in_words(time: timedelta) -> str:
 
 
 BEFORE_THE_FIRST_START = (not_built, refused, weak_hardware)
-RULES = (lost_data, refused, differs, backups, backup_stores, shared_zone, weak_hardware)
+RULES = (
+    lost_data,
+    refused,
+    differs,
+    backups,
+    backup_stores,
+    *recording.RULES,
+    shared_zone,
+    weak_hardware,
+)

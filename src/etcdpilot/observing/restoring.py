@@ -38,6 +38,7 @@ class Terms:
     manifest: Manifest | None = None
     without_checksum: bool = False  # confirmed: it is a copied member/snap/db
     of_another: bool = False  # confirmed: it may be of another cluster
+    is_moment: bool = False  # options of the command select it, and not its name
 
 
 async def judged_source(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
@@ -83,6 +84,7 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
         seen=seen,
         bump=bump,
         auth=stored_auth(tables),
+        is_moment=terms.is_moment,
         auth_was_enabled=tables.auth_enabled,
         v2_keys=terms.manifest.v2.keys if terms.manifest and terms.manifest.v2 else 0,
     )
@@ -170,7 +172,10 @@ def of_another_cluster(tables: Tables, name: str, terms: Terms) -> Refused:
         why=f"Its member list ({members}) does not belong to this cluster, whose ID is or was "
         f"{', '.join(terms.clusters)}.",
         remedy=Remedy(
-            "To restore it anyway:", Command("restore {} --of-another-cluster", name, again=True)
+            "To restore it anyway:",
+            Command(
+                "restore {} --of-another-cluster", [] if terms.is_moment else [name], again=True
+            ),
         ),
     )
 

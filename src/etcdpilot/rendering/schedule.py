@@ -27,6 +27,7 @@ HOUR, MINUTE, DAY = timedelta(hours=1), timedelta(minutes=1), timedelta(days=1)
 # With a random delay, so that several clusters do not start at the same time. A missed backup is
 # taken at the next start of the machine.
 SPREAD_SECONDS = 300
+ALWAYS = ("Restart=always", "RestartSec=5")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +47,11 @@ class Job:
     # The only directories that the service can write to; empty: all but those of the system.
     writable: tuple[str, ...] = ()
 
+    @property
+    def runs_always(self) -> bool:
+        """Without a schedule, it is a service without a timer."""
+        return not self.schedule
+
 
 def service_text(job: Job) -> str:
     command = (command_word(word, first=not place) for place, word in enumerate(job.command))
@@ -59,12 +65,11 @@ def service_text(job: Job) -> str:
         "Wants=network-online.target",
         "",
         "[Service]",
-        "Type=oneshot",
+        "Type=simple" if job.runs_always else "Type=oneshot",
         f"User={text(job.user)}" if job.user else None,
         f"EnvironmentFile={glob_path(files)}" if files else None,
         f"ExecStart={' '.join(command)}",
-        "TimeoutStartSec=6h",
-        "Nice=10",
+        *(ALWAYS if job.runs_always else ("TimeoutStartSec=6h", "Nice=10")),
         "NoNewPrivileges=yes",
         *(strict(job.writable) if job.writable else ("ProtectSystem=full",)),
         "PrivateDevices=yes",
@@ -74,6 +79,7 @@ def service_text(job: Job) -> str:
         "RestrictSUIDSGID=yes",
         "LockPersonality=yes",
         "UMask=0077",
+        *(("", "[Install]", "WantedBy=multi-user.target") if job.runs_always else ()),
     ]
     return "".join(f"{line}\n" for line in lines if line is not None)
 

@@ -16,6 +16,7 @@ from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import LastBackup, LastCopy
 from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
 from etcdpilot.model.state.last_run import LastRun
@@ -208,6 +209,8 @@ LAST_COPY = Note[LastCopy | None]("last-copy.json", LastCopy, None, if_damaged=N
 SIZES = Note[tuple[tuple[float, int], ...]](
     "sizes.json", tuple[tuple[float, int], ...], (), if_damaged=None
 )
+# The newest segment of `backup stream`.
+RECORDING = Note("recording.json", Recording, Recording(), if_damaged=None)
 SCHEDULES = Note("schedules.json", NotedSchedules, NotedSchedules(), if_damaged=None)
 
 EXPORTED = tuple(each for each in globals().values() if isinstance(each, Record | Family))

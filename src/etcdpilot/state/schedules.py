@@ -26,6 +26,11 @@ def upkeep_timer(cluster: str) -> str:
     return f"etcdpilot-upkeep-{cluster}"
 
 
+def stream_service(cluster: str) -> str:
+    """The unit that runs `backup stream`."""
+    return f"etcdpilot-stream-{cluster}"
+
+
 def is_installed(unit: str) -> bool:
     return (UNITS / f"{unit}.timer").exists()
 

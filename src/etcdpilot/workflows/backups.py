@@ -17,7 +17,7 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
-from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.backups import LastBackup, StreamSpec
 from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.restoring import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder, state_home
@@ -181,6 +181,11 @@ class Pruned:
     url: str = ""
     copy: Pruned | None = None
     warnings: tuple[str, ...] = ()
+    segments: int = 0  # of recorded changes, which are gone too
+
+    @property
+    def has_gone(self) -> bool:
+        return bool(self.gone or self.segments)
 
 
 async def prune(
@@ -191,24 +196,35 @@ async def prune(
     *,
     delete: bool,
     every: bool = False,
+    stream: StreamSpec | None = None,
 ) -> Pruned:
     """The backups that the policy keeps, and the others, which are deleted if `delete`. It applies
     only to those that a schedule has taken, unless `every`. Those stay that a command reads, that
-    an interrupted restore needs, or that the store has locked."""
+    an interrupted restore or recorded changes need, or that the store has locked. Changes are
+    kept as long as `stream` says, and are deleted before the snapshots that they need."""
     from etcdpilot.backups.catalogue import finish_deletions
     from etcdpilot.backups.checking import backups
+    from etcdpilot.backups.stream.pruning import delete_segments, expired_segments
     from etcdpilot.planning.commands.retention import Kept, expendable, kept
     from etcdpilot.state.restores import unfinished
+    from etcdpilot.workflows.recorded_changes import chains_in
 
     stored, now = await backups(store, cluster), datetime.now(UTC)
     restore = unfinished(StateFolder(root))
     staying, gone, only_hidden = list(kept(stored.backups, policy, now, every=every)), [], False
+    chains = chains_in(store, cluster, root)
+    expired = await expired_segments(chains, now - (stream or StreamSpec()).keep)
+    if delete and not await delete_segments(chains, expired.segments):
+        expired = replace(
+            await expired_segments(chains, datetime.min.replace(tzinfo=UTC)), segments=()
+        )
     if delete:
         await finish_deletions(store, stored)
     for manifest in expendable(stored.backups, policy, now, every=every):
         protection = await store.protection(manifest.snapshot_name)
         is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
         reason = IN_USE if is_needed else protection.lock
+        reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
         if delete and not reason:
             reason = await discard(store, manifest, root)
         if reason:
@@ -217,7 +233,9 @@ async def prune(
             gone.append(manifest)
             only_hidden |= protection.keeps_versions
     staying.sort(key=lambda each: each.manifest.taken_at, reverse=True)
-    return Pruned(tuple(staying), tuple(gone), only_hidden, store.url)
+    return Pruned(
+        tuple(staying), tuple(gone), only_hidden, store.url, segments=len(expired.segments)
+    )
 
 
 async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
@@ -334,12 +352,17 @@ async def prune_both(
 ) -> Pruned:
     """With the first store, the second one is pruned too. Each is judged by the backups that it
     has, so one that lags behind loses none that it needs."""
-    pruned = await prune(store, wanted.name, policy, root, delete=delete, every=every)
+    stream = wanted.backup.stream if wanted.backup else None
+    pruned = await prune(
+        store, wanted.name, policy, root, delete=delete, every=every, stream=stream
+    )
     if not (wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)):
         return pruned
     try:
         second = store_of(wanted, root, wanted.backup.copy.store)
-        copy = await prune(second, wanted.name, policy, root, delete=delete, every=every)
+        copy = await prune(
+            second, wanted.name, policy, root, delete=delete, every=every, stream=stream
+        )
     except EtcdpilotError as error:
         warning = f"The second store was not pruned. {error.what} {error.why}".strip()
         return replace(pruned, warnings=(warning,))

@@ -21,7 +21,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.observing.status import look_at_status
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import BACKUP_SIGNING, LAST_BACKUP, LAST_COPY
+from etcdpilot.state.records import BACKUP_SIGNING, LAST_BACKUP, LAST_COPY, RECORDING
 from etcdpilot.state.schedules import missing_schedules, only_members_back_up
 from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts
 
@@ -112,7 +112,8 @@ def known_backups(context: ClusterContext) -> Backups:
     own, signers = context.state.read(BACKUP_SIGNING), backup.keys.signed_by
     is_unknown = own is not None and own.public not in signers
     signers = (*signers, own.public) if own is not None and is_unknown else ()
-    return Backups(newest, age, every, missing, on_members, copy, unencrypted, signers)
+    recording = context.state.read(RECORDING) if backup.stream else None
+    return Backups(newest, age, every, missing, on_members, copy, unencrypted, signers, recording)
 
 
 async def health_of_cluster(context: ClusterContext) -> Health:

@@ -5,7 +5,18 @@ from __future__ import annotations
 
 import click
 
-from etcdpilot.cli.backup import collect, diff, drill, list_, prune, save, schedule, show, verify
+from etcdpilot.cli.backup import (
+    collect,
+    diff,
+    drill,
+    list_,
+    prune,
+    save,
+    schedule,
+    show,
+    stream,
+    verify,
+)
 from etcdpilot.console.groups import Verbs
 
 
@@ -20,8 +31,9 @@ from etcdpilot.console.groups import Verbs
         save.save,
         schedule.schedule,
         show.show,
+        stream.stream,
         verify.verify,
     ],
 )
 def backup() -> None:
-    """Save, check, inspect and delete backups."""
+    """Save, record, check, inspect and delete backups."""

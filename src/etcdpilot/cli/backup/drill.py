@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from contextlib import AbstractAsyncContextManager
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -14,14 +15,23 @@ from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_store
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.moments import (
+    IGNORE_HASH,
+    at_option,
+    one_moment,
+    revision_option,
+    snapshot_or_moment,
+)
 from etcdpilot.console.selecting import select_cluster
 from etcdpilot.console.text import clean, mark
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
+    from etcdpilot.backups.unpacking import BackupInput
     from etcdpilot.workflows.recovering import Drilled
 
 
@@ -29,7 +39,10 @@ if TYPE_CHECKING:
 @shared(FILE, OUTPUT)
 @with_store
 @with_keys
-@click.argument("name", metavar="[FILE|NAME|latest]", default="latest")
+@click.argument("name", metavar="[FILE|NAME|latest]", required=False)
+@at_option("Restore the cluster as it was at")
+@revision_option("Restore the cluster as it was at")
+@IGNORE_HASH
 @click.option(
     "--etcd",
     default=None,
@@ -42,25 +55,40 @@ if TYPE_CHECKING:
     type=click.IntRange(1, 7),
     help="Number of members of the temporary cluster.",
 )
-def drill(call: Invocation, url: str | None, name: str, etcd: str | None, members: int) -> None:
+def drill(
+    call: Invocation,
+    url: str | None,
+    name: str | None,
+    at: PastMoment | None,
+    revision: int | None,
+    ignore_hash: bool,
+    etcd: str | None,
+    members: int,
+) -> None:
     """Restore a backup into a temporary cluster on this machine, and compare every key with the
     backup. Exits with 1 if keys differ.
 
     For members in pods, it uses a temporary pod, unless --etcd or --members is given.
     """
-    found, at = asyncio.run(run_drill(Finder(call.file, call.state, url), name, etcd, members))
-    click.echo(documents.dump(as_document(found, at)) if call.wants_json else as_text(found))
+    finder, moment = Finder(call.file, call.state, url), one_moment(at, revision, name)
+    source = snapshot_or_moment(finder, name or "latest", moment, ignore_hash=ignore_hash)
+    found, ended = asyncio.run(run_drill(finder, name or "latest", source, etcd, members))
+    click.echo(documents.dump(as_document(found, ended)) if call.wants_json else as_text(found))
     sys.exit(0 if found.holds else 1)
 
 
 async def run_drill(
-    finder: Finder, name: str, etcd: str | None, members: int
+    finder: Finder,
+    name: str,
+    source: AbstractAsyncContextManager[BackupInput],
+    etcd: str | None,
+    members: int,
 ) -> tuple[Drilled, datetime]:
     from etcdpilot.workflows.backups import restore_as_test
 
     chosen = find_cluster(finder)
     cluster = (chosen.wanted, chosen.state) if chosen is not None else None
-    async with finder.snapshot(name) as snapshot:
+    async with source as snapshot:
         manifest = snapshot.manifest
         found = await restore_as_test(
             snapshot.path, snapshot.name, manifest, cluster, etcd, members

@@ -28,7 +28,7 @@ from etcdpilot.console.invocation import (
 @with_store
 @without_signature
 def list_(call: Invocation, url: str | None) -> None:
-    """List the cluster's backups from old to new, and incomplete ones.
+    """List the cluster's backups from old to new, incomplete ones, and the recorded periods.
 
     The list also includes the backups in the state directory. Commands such as `upgrade` save a
     snapshot there before they change the cluster. Backups that you took before you set
@@ -36,16 +36,20 @@ def list_(call: Invocation, url: str | None) -> None:
     """
     from etcdpilot.backups.checking import backups
     from etcdpilot.backups.opening import open_store
+    from etcdpilot.console.moments import periods_document, periods_text
+    from etcdpilot.workflows.recorded_changes import chains_in
 
     where = find_where(call.file, call.state, url)
     stored = asyncio.run(backups(where.store, where.cluster))
     folder = None if url else other_folder(where)
     others = asyncio.run(backups(open_store(str(folder)), where.cluster)).backups if folder else ()
+    chains = asyncio.run(chains_in(where.store, where.cluster, where.chosen.state).all())
     if call.wants_json:
-        click.echo(
-            documents.dump(views.backups_document(stored) | views.others_document(others, folder))
-        )
+        document = views.backups_document(stored) | views.others_document(others, folder)
+        click.echo(documents.dump(document | periods_document(chains)))
         return
     say(views.backups_text(stored, where.store.url))
+    if chains:
+        say(periods_text(chains))
     if folder and others:
         say(views.others_text(others, folder))

@@ -42,7 +42,8 @@ def install(
     """Run `upkeep run` regularly, with a systemd timer on this machine.
 
     First checks that the timer can log in to the hosts and write to the backup store. The timer has
-    no SSH agent and no terminal. Replaces the timer of `backup schedule`.
+    no SSH agent and no terminal. Replaces the timer of `backup schedule`. If the cluster file has
+    `backup.stream`, this also installs a service that runs `backup stream`.
     """
     from etcdpilot.workflows.timers.installing import install_timer, remove_timer
     from etcdpilot.workflows.timers.jobs import upkeep_job

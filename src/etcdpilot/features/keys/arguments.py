@@ -46,6 +46,11 @@ class KeyCluster:
     external: ExternalCluster
     yes: bool = False
 
+    @property
+    def has_endpoints(self) -> bool:
+        """Whether the command line names the cluster without a file."""
+        return bool(self.external.endpoints or self.external.hosts.hosts)
+
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
         from etcdpilot.observing.members import reconsider_avoided
@@ -78,7 +83,7 @@ def of_cluster(command: Callback) -> Callback:
         except Denied as error:
             words = arguments.get("names") or arguments.get("words", ())
             key = next((each for each in words if not Path(each).is_file()), "")
-            always = command.__name__ in ("ls", "export", "diff")
+            always = command.__name__ in ("ls", "export", "diff", "undo")
             prefix = always or arguments.get("prefix") is True
             raise of_user(error, call.external.user, key, prefix=prefix) from None
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+from contextlib import AbstractAsyncContextManager
 from datetime import datetime
 from itertools import islice
 from pathlib import Path
@@ -14,7 +15,9 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
+from etcdpilot.console.backup_stores import with_keys
 from etcdpilot.console.groups import Verbs
+from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.features.keys.arguments import (
     PREFIX,
     SECRETS,
@@ -25,21 +28,24 @@ from etcdpilot.features.keys.arguments import (
     surplus,
 )
 from etcdpilot.features.keys.export_commands import diff, export, import_
+from etcdpilot.features.keys.undo_command import undo
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.inputs import FLANNEL_NETWORK, KEY_VALUE
+from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import size
 from etcdpilot.rendering.consumers import FLANNEL_PREFIX
 
 
 @click.group(cls=Verbs)
 def kv() -> None:
-    """Read, write, watch, export and compare keys; Kubernetes' values are shown decoded."""
+    """Read, write, watch, export, compare and undo keys; Kubernetes' values are shown decoded."""
 
 
 kv.add_command(export)
 kv.add_command(import_)
 kv.add_command(diff)
+kv.add_command(undo)
 
 
 @kv.command()
@@ -48,6 +54,9 @@ kv.add_command(diff)
 @PREFIX
 @click.option("--keys-only", is_flag=True, help="Show no values.")
 @click.option("--revision", default=0, type=click.IntRange(0), help="Read at this older revision.")
+@at_option("Read at")
+@IGNORE_HASH
+@with_keys
 @click.option("--limit", default=0, type=click.IntRange(0), help="Show at most this many keys.")
 @click.option("--raw", is_flag=True, help="Print only the values, unchanged.")
 @SECRETS
@@ -58,29 +67,36 @@ def get(
     prefix: bool,
     keys_only: bool,
     revision: int,
+    at: PastMoment | None,
+    ignore_hash: bool,
     limit: int,
     raw: bool,
     secrets: bool,
 ) -> None:
     """Show a key and its value. Exits with 1 if the key does not exist."""
-    from etcdpilot.features.keys.reading import KeySelection
+    from etcdpilot.features.keys.reading import KeySelection, keys_in_etcd
 
+    one_moment(at, revision)
     wanted = KeySelection(only(names, "get", optional=prefix), prefix, revision, limit, keys_only)
-    count = asyncio.run(show_keys(where, wanted, output, raw=raw, secrets=secrets))
+    if at is None and not revision:
+        reading = keys_in_etcd(where, wanted)
+    else:
+        from etcdpilot.features.keys.past import PastState, keys_then
+
+        reading = keys_then(PastState(where, at, None, ignore_hash), wanted)
+    count = asyncio.run(show_keys(reading, wanted, output, raw=raw, secrets=secrets))
     if not count and output != "json" and not prefix:
         click.echo(f"The key {shown(wanted.key)} does not exist.", err=True)
     sys.exit(0 if count or prefix else 1)
 
 
 async def show_keys(
-    where: KeyCluster, wanted: Any, output: str, *, raw: bool, secrets: bool
+    reading: AbstractAsyncContextManager[Any], wanted: Any, output: str, *, raw: bool, secrets: bool
 ) -> int:
     from etcdpilot.features.keys import views
-    from etcdpilot.features.keys.reading import get as ask
 
     count = 0
-    async with where.client() as client:
-        found = await ask(client, wanted)
+    async with reading as found:
         documents = []
         async for kv in found.kvs:
             count += 1
@@ -183,8 +199,7 @@ def delete(where: KeyCluster, output: str, names: tuple[str, ...], prefix: bool)
             say(
                 Remedy(
                     f"To bring {'them' if prefix else 'it'} back:",
-                    Command("kv export {} --revision {} > keys.jsonl", shown(key), before),
-                    Command("kv import keys.jsonl --only-missing"),
+                    Command("kv undo {} --revision {} --only-missing", shown(key), before),
                 ),
                 err=True,
             )
@@ -283,18 +298,24 @@ async def follow(
 @kv.command()
 @of_cluster
 @click.argument("names", metavar="KEY", nargs=-1, type=click.UNPROCESSED)
+@with_keys
+@click.option("--only-etcd", is_flag=True, help="Read no recorded changes. It is faster.")
 @SECRETS
-def history(where: KeyCluster, output: str, names: tuple[str, ...], secrets: bool) -> None:
-    """Show the revisions of a key, oldest first, as far back as etcd has them. Exits with 1 if
-    etcd does not know the key."""
+def history(
+    where: KeyCluster, output: str, names: tuple[str, ...], only_etcd: bool, secrets: bool
+) -> None:
+    """Show the revisions of a key, oldest first, as far back as etcd has them or `backup stream`
+    has recorded them. Exits with 1 if there are none."""
     from etcdpilot.features.keys import views
+    from etcdpilot.features.keys.past import with_recorded
     from etcdpilot.observing.key_history import history as ask
 
     key = only(names, "history")
 
     async def look() -> Any:
         async with where.client() as client:
-            return await ask(client, key)
+            live = await ask(client, key)
+            return live if only_etcd else await with_recorded(where, client, key, live)
 
     events = asyncio.run(look())
     if output == "json":

@@ -13,15 +13,18 @@ import click
 from etcdpilot.console import documents as document
 from etcdpilot.console.backup_stores import with_keys
 from etcdpilot.console.completion import complete_backups
+from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.selecting import Callback
 from etcdpilot.console.text import clean
 from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, SpecError
+from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.backups.export_lines import Line
+    from etcdpilot.features.keys.past import PastState
 
 
 def api_option(text: str) -> Callable[[Callback], Callback]:
@@ -33,6 +36,8 @@ def api_option(text: str) -> Callable[[Callback], Callback]:
 @api_option("With v2, read the keys of etcd's old API. Import them to copy them to v3.")
 @click.argument("names", metavar="[PREFIX]", nargs=-1, type=click.UNPROCESSED)
 @click.option("--revision", default=0, type=click.IntRange(0), help="Read at this older revision.")
+@at_option("Read at")
+@IGNORE_HASH
 @click.option(
     "--backup",
     metavar="NAME|FILE|latest",
@@ -46,6 +51,8 @@ def export(
     output: str,
     names: tuple[str, ...],
     revision: int,
+    at: PastMoment | None,
+    ignore_hash: bool,
     backup: str | None,
     api: str,
 ) -> None:
@@ -53,15 +60,20 @@ def export(
     protect it like a backup."""
     prefix = only(names, "export", optional=True)
     if api == "v2":
-        if revision:
-            raise click.UsageError("The v2 API keeps no older revisions. Leave out --revision.")
+        if revision or at:
+            option = "--revision" if revision else "--at"
+            raise click.UsageError(f"The v2 API keeps no older revisions. Leave out {option}.")
         from etcdpilot.features.keys.v2_keys import v2_lines
 
         asyncio.run(print_export(v2_lines(where, prefix, backup)))
-    elif backup is None:
+    elif backup is None and at is None and not revision:
         asyncio.run(export_cluster(where, prefix, revision))
     else:
-        asyncio.run(export_backup(where, backup, prefix, revision))
+        from etcdpilot.features.keys.past import PastState
+
+        if at is not None:
+            one_moment(at, revision, backup)
+        asyncio.run(export_past(PastState(where, at, backup, ignore_hash), prefix, revision))
 
 
 async def export_cluster(where: KeyCluster, prefix: bytes, revision: int) -> None:
@@ -71,14 +83,14 @@ async def export_cluster(where: KeyCluster, prefix: bytes, revision: int) -> Non
         await print_export(lines(client, prefix, revision))
 
 
-async def export_backup(where: KeyCluster, name: str, prefix: bytes, revision: int) -> None:
-    from etcdpilot.console.backup_stores import Finder, opened_snapshot
+async def export_past(past: PastState, prefix: bytes, revision: int) -> None:
     from etcdpilot.features.keys.backup_keys import lines_of_backup
 
-    finder = Finder(where.file, where.state, os.environ.get("ETCDPILOT_BACKUPS") or None)
-    async with finder.snapshot(name) as snapshot:
-        with opened_snapshot(snapshot) as database:
+    if offline := await past.outside_etcd(revision):
+        async with offline.database() as database:
             await print_export(lines_of_backup(database, prefix, revision))
+    else:
+        await export_cluster(past.where, prefix, revision)
 
 
 async def print_export(lines: AsyncIterator[Line]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair
@@ -14,6 +15,7 @@ from etcdpilot.model.etcd.answers import Header, WatchEvent
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.features.keys.arguments import KeyCluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +57,7 @@ async def get(client: CoreClient, wanted: KeySelection) -> KeyPage:
             limit=wanted.limit,
             keys_only=wanted.keys_only,
         )
-        return KeyPage(answer.header, answer.count, _each(answer.kvs))
+        return KeyPage(answer.header, answer.count, each_of(answer.kvs))
     answer = await client.kv.range(
         wanted.key, prefix=True, revision=wanted.revision, count_only=True
     )
@@ -67,7 +69,13 @@ async def get(client: CoreClient, wanted: KeySelection) -> KeyPage:
     )
 
 
-async def _each(kvs: tuple[KeyValue, ...]) -> AsyncIterator[KeyValue]:
+@asynccontextmanager
+async def keys_in_etcd(where: KeyCluster, wanted: KeySelection) -> AsyncIterator[KeyPage]:
+    async with where.client() as client:
+        yield await get(client, wanted)
+
+
+async def each_of(kvs: tuple[KeyValue, ...]) -> AsyncIterator[KeyValue]:
     for kv in kvs:
         yield kv
 

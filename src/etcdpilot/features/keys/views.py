@@ -194,11 +194,12 @@ class Counter:
         self.shown = not quiet and sys.stderr.isatty()
         self.last = 0.0
 
-    def show(self, keys: int, expected: int, amount: int) -> None:
+    def show(self, keys: int, expected: int, amount: int | None = None) -> None:
         if self.shown and time.monotonic() - self.last > 0.1:
             self.last = time.monotonic()
             of = f" of {expected}" if expected else ""
-            click.echo(f"\r\x1b[K… {keys}{of} keys, {size(amount)}", nl=False, err=True)
+            of_size = "" if amount is None else f", {size(amount)}"
+            click.echo(f"\r\x1b[K… {keys}{of} keys{of_size}", nl=False, err=True)
 
     def imported(self, done: Imported) -> None:
         self.show(done.keys, done.expected, done.size)

@@ -404,6 +404,12 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
             "What was written since the last one cannot be brought back.",
         ),
         (
+            "EtcdChangesNotRecorded",
+            ("BAK-005", "BAK-006"),
+            2 * MINUTE,
+            "Some moments cannot be restored.",
+        ),
+        (
             "EtcdConfigurationDiffers",
             ("TOOL-001", "TOOL-002"),
             HOUR,

@@ -6,6 +6,24 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 
 STORE_CODES: dict[str, Explanation] = {
+    "BAK-005": Explanation(
+        "Changes are not recorded",
+        "The cluster file has `backup.stream`, but the recorder has stored nothing for two minutes, or it cannot copy "
+        "to the second store. This sees only a recorder that uses the same state directory.",
+        "Later moments cannot be restored. If etcd compacts them before the recorder is back, there is a gap.",
+        Command("upkeep install")
+        + " starts the recorder as a service. "
+        + Command("backup stream")
+        + " runs it in the terminal, and shows why it fails.",
+    ),
+    "BAK-006": Explanation(
+        "The recorded changes have a gap",
+        "The recorder could not continue its chain: a compaction overtook it, or files of the chain were lost. It has "
+        "taken a snapshot, and records again. This is reported for a day.",
+        "The moments in the gap cannot be restored.",
+        Command("backup list")
+        + " shows the periods and the cause. Keep the recorder running, or let etcd keep more history.",
+    ),
     "BAK-007": Explanation(
         "The second store lags behind",
         "The newest backup was not copied to `backup.copy`. This is what this machine has noted; the store is not asked.",

@@ -11,6 +11,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import LastBackup, LastCopy
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.unreachable import NoAnswer
@@ -82,6 +83,7 @@ class Backups:
     copy: LastCopy | None = None  # if there is a second store
     unencrypted: tuple[str, ...] = ()  # the URLs of remote stores that get plain backups
     signers: tuple[str, ...] = ()  # what `signed-by` should be, if it lacks this machine's key
+    recording: Recording | None = None  # None: the cluster file does not ask for `backup stream`
 
     @property
     def command(self) -> str:

@@ -44,6 +44,13 @@ class OnMembers:
 
 
 @dataclass(frozen=True, slots=True)
+class StreamSpec:
+    """Continuous backup. `keep`: how far back every moment can be restored."""
+
+    keep: timedelta = timedelta(days=2)
+
+
+@dataclass(frozen=True, slots=True)
 class BackupKeys:
     """Public keys. `local_key`: a key in the state directory can decrypt new backups too."""
 
@@ -80,6 +87,7 @@ class BackupSpec:
     scheduled: bool = False
     # each backup includes the state directory, encrypted to this public key; empty: it does not
     recovery_key: str = ""
+    stream: StreamSpec | None = None  # None: the cluster file does not ask for it
     keys: BackupKeys = BackupKeys()
     copy: StoreSpec | None = None  # the second store
 

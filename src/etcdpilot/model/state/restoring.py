@@ -101,6 +101,7 @@ class RestoreSource:
     auth_was_enabled: bool = False  # in the cluster that it replaces, if that is known
     old_logs: OldLogs | None = None  # of a recovery, until it starts the new cluster
     v2_keys: int = 0  # that its backup has beside it
+    is_moment: bool = False  # it was rebuilt from recorded changes, so `name` is that of no backup
 
     def differences_from(self, wanted: AuthSpec | None) -> AuthDifferences | None:
         """Except for passwords, of which a snapshot has only hashes."""

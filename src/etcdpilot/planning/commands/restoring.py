@@ -333,11 +333,11 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
             else f"The cluster continues with {source.name}. The present data is renamed, not deleted."
         )
         if inputs.observed.membership.quorum.answering:
-            yield (
-                "If only some keys are missing, restore only these keys:\n      "
-                + Command("kv export PREFIX --backup {} > keys.jsonl", source.name)
-                + "\n      "
-                + Command("kv import keys.jsonl --only-missing")
+            place = (
+                ["--revision", source.revision] if source.is_moment else ["--backup", source.name]
+            )
+            yield "If only some keys are missing, restore only these keys:\n      " + Command(
+                "kv undo PREFIX {} --only-missing", [str(each) for each in place]
             )
         if serving_v2(inputs) or inputs.wanted.serves_v2:
             yield (

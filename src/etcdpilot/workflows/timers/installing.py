@@ -4,17 +4,23 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import SCHEDULES
-from etcdpilot.state.schedules import is_installed, note_cron_line, timer_name, upkeep_timer
+from etcdpilot.state.schedules import (
+    is_installed,
+    note_cron_line,
+    stream_service,
+    timer_name,
+    upkeep_timer,
+)
 from etcdpilot.workflows.backup_schedule import edit_file, end_schedule_in
 from etcdpilot.workflows.timers import scheduling
-from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root
+from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root, stream_job
 from etcdpilot.workflows.timers.store_access import require_store_credentials
 
 if TYPE_CHECKING:
@@ -33,6 +39,9 @@ class TimerChange:
     installed: Installed | None = None
     removed: tuple[str, ...] = ()  # files
     covered_by: str = ""  # the unit of `upkeep install`, if it takes the backups
+    recorder: Installed | None = None  # the service for `backup stream`
+    recorder_removed: tuple[str, ...] = ()  # its files
+    lacks_recorder: bool = False  # cron cannot keep it running
 
 
 async def try_out(chosen: SelectedCluster, job: Job) -> str:
@@ -58,7 +67,8 @@ async def install_timer(
         edited = edit is not None and await edit_file(chosen.file, state, edit)
         if cron:
             note_cron_line(state, line)
-            return TimerChange(edited, line)
+            lacks_recorder = job.unit == upkeep and stream_job(chosen, job) is not None
+            return TimerChange(edited, line, lacks_recorder=lacks_recorder)
         if job.unit == backups and is_installed(upkeep):
             return TimerChange(edited, covered_by=upkeep)
         if not job.user:
@@ -67,7 +77,17 @@ async def install_timer(
         installed = await scheduling.install(job, variables)
         replaces = job.unit == upkeep and is_installed(backups)
         removed = await scheduling.remove(backups) if replaces else ()
-        return TimerChange(edited, installed=installed, removed=removed)
+        done = TimerChange(edited, installed=installed, removed=removed)
+        return await with_recorder(done, chosen, job) if job.unit == upkeep else done
+
+
+async def with_recorder(done: TimerChange, chosen: SelectedCluster, upkeep: Job) -> TimerChange:
+    """Install or remove the service for `backup stream`, as the cluster file says."""
+    if (job := stream_job(chosen, upkeep)) is None:
+        files = await scheduling.remove(stream_service(upkeep.cluster))
+        return replace(done, recorder_removed=files)
+    job, variables = scheduling.with_environment(job, os.environ, chosen.wanted)
+    return replace(done, recorder=await scheduling.install(job, variables))
 
 
 async def remove_timer(
@@ -83,7 +103,9 @@ async def remove_timer(
         line = state.read(SCHEDULES).cron_line
         if line:
             note_cron_line(state, "")
-        removed = await scheduling.remove(unit) if is_installed(unit) else ()
+        units = (unit,) if of_backups else (stream_service(name), unit)
+        there = units if is_installed(unit) else ()
+        removed = tuple([file for each in there for file in await scheduling.remove(each)])
         edited = of_backups and await end_schedule_in(
             chosen.file, chosen.wanted, state, on_members=False
         )

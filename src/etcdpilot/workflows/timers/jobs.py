@@ -14,6 +14,7 @@ from etcdpilot.model.spec.backups import DAILY, plain_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.schedules import (
+    stream_service,
     timer_name,
     upkeep_timer,
 )
@@ -114,6 +115,15 @@ def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
         writer="upkeep install",
         writable=tuple(writable(chosen)),
     )
+
+
+def stream_job(chosen: SelectedCluster, upkeep: Job) -> Job | None:
+    """The service beside that timer, if the cluster file asks for it."""
+    if chosen.wanted.backup is None or chosen.wanted.backup.stream is None:
+        return None
+    command = (*upkeep.command[: -len(("upkeep", "run", "--scheduled"))], "backup", "stream")
+    unit = stream_service(upkeep.cluster)
+    return replace(upkeep, unit=unit, command=command, schedule="", purpose="Continuous backup")
 
 
 def job_for(chosen: SelectedCluster, unit: str, words: tuple[str, ...], schedule: str) -> Job:

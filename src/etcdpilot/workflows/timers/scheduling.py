@@ -146,7 +146,8 @@ async def install(job: Job, secrets: Mapping[str, str]) -> Installed:
 
 
 def _install(job: Job, secrets: Mapping[str, str]) -> Installed:
-    texts = {f"{job.unit}.service": service_text(job), f"{job.unit}.timer": timer_text(job)}
+    texts = {f"{job.unit}.service": service_text(job)}
+    texts |= {} if job.runs_always else {f"{job.unit}.timer": timer_text(job)}
     written = []
     try:
         if secrets:
@@ -162,11 +163,11 @@ def _install(job: Job, secrets: Mapping[str, str]) -> Installed:
     except OSError as error:
         why = f"{error.filename}: {error.strerror}"
         raise HostFailed(HERE, "The timer could not be written.", why=why) from None
-    timer = f"{job.unit}.timer"
+    timer = list(texts)[-1]  # or the service that has none
     systemctl("daemon-reload")
     systemctl("enable", "--quiet", timer)
     systemctl("restart", timer)
-    return Installed(timer, tuple(written), next_run(timer))
+    return Installed(timer, tuple(written), "" if job.runs_always else next_run(timer))
 
 
 async def try_in_unit(job: Job, secrets: Mapping[str, str], *words: str) -> str:
@@ -247,15 +248,15 @@ def next_run(timer: str) -> str:
 
 
 async def remove(unit: str) -> tuple[str, ...]:
-    """Stop the timer, and delete its files. Backups stay. Returns the deleted files."""
+    """Stop the timer, or the service that has none. Returns its files, which are deleted."""
     return await asyncio.to_thread(_remove, unit)
 
 
 def _remove(unit: str) -> tuple[str, ...]:
     places = (UNITS / f"{unit}.timer", UNITS / f"{unit}.service", SECRETS / f"{unit}.env")
     there = tuple(str(place) for place in places if place.exists())
-    if (UNITS / f"{unit}.timer").exists():
-        systemctl("disable", "--quiet", "--now", f"{unit}.timer")
+    if enabled := next((each.name for each in places[:2] if each.exists()), ""):
+        systemctl("disable", "--quiet", "--now", enabled)
     for place in there:
         Path(place).unlink()
     if there:

@@ -1,0 +1,156 @@
+"""Measures `backup stream`, and compares a rebuild with a replay through etcd.
+
+    python -m bench.stream [--revisions 200000]
+
+The recorder compresses, encrypts and signs, and reaches etcd with TLS. The replay sends one
+transaction for each revision to an etcd without fsync, as other tools do. It is also the oracle:
+both must give the same keys.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from bench.harness import Report, command_line, cost, plain_environment, positive, run, scratch
+from bench.local_cluster import etcdpilot_command
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.txn import Put
+from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.testing.local_cluster import LocalCluster
+from tests.local.raw_etcd import RawCluster, found_binaries
+
+KEYS, WRITERS, PROBES = 5000, 16, 10
+STEADY, STEADY_RATE = 3000, 300  # events that come one by one, which costs most
+NO_FSYNC = "unsafe-no-fsync"
+
+
+def main() -> int:
+    parser = command_line(__doc__, rounds=1)
+    parser.add_argument("--revisions", type=positive, default=200_000, help="default: 200000")
+    options = parser.parse_args()
+    report, etcd = Report(), str(found_binaries()[-1].etcd)
+    with (
+        scratch() as folder,
+        LocalCluster(members=1, etcd=etcd, options={NO_FSYNC: "true"}) as cluster,
+    ):
+        keys = [public_key_of(new_identity())]
+        settings = {"store": str(folder / "store"), "encrypt-to": keys, "stream": True}
+        cluster.file.write_text(f"{cluster.file.read_text()}\nbackup: {json.dumps(settings)}\n")
+        asyncio.run(measure_recorder(report, cluster, folder / "store", options.revisions))
+        asyncio.run(measure_rebuild(report, cluster, folder, options.revisions, options.rounds))
+    return report.exit_code
+
+
+def change(number: int) -> Put:
+    return Put(f"/k/{number % KEYS:05d}", f"{number:032d}")
+
+
+async def measure_recorder(report: Report, cluster: LocalCluster, store: Path, total: int) -> None:
+    async def write(numbers: range, pause: float = 0) -> None:
+        for number in numbers:
+            await client.kv.put(change(number).key, change(number).value)
+            await asyncio.sleep(pause)
+
+    async def delay_of_a_write() -> float:
+        revision = (await client.kv.put("/probe", "")).header.revision
+        began = time.monotonic()
+        while newest_revision(store) < revision:
+            assert recorder.poll() is None and time.monotonic() < began + 120
+            await asyncio.sleep(0.02)
+        return time.monotonic() - began
+
+    async def probe() -> list[float]:
+        return [await delay_of_a_write() for _ in range(PROBES)]
+
+    words = etcdpilot_command(cluster, "backup", "stream")
+    steady = min(STEADY, total // 2)
+    with subprocess.Popen(words, env=plain_environment(), stdout=subprocess.DEVNULL) as recorder:
+        try:
+            async with cluster.client(timeout=120) as client:
+                await delay_of_a_write()
+                start = processor_seconds(recorder.pid)
+                await write(range(steady), 1 / STEADY_RATE)
+                middle = processor_seconds(recorder.pid)
+                writers = (write(range(steady + each, total, WRITERS)) for each in range(WRITERS))
+                delays, *_ = await asyncio.gather(probe(), *writers)
+                delays.append(await delay_of_a_write())
+                end, peak = processor_seconds(recorder.pid), peak_mebibytes(recorder.pid)
+        finally:
+            recorder.send_signal(signal.SIGTERM)
+    report.limit("a write is in the store after", max(delays), 5, "s")
+    report.limit(
+        "recorder, one write at a time", 1000 * (middle - start) / steady, 0.5, "ms per event"
+    )
+    report.limit(
+        f"recorder, {WRITERS} writers",
+        1000 * (end - middle) / (total - steady),
+        0.5,
+        "ms per event",
+    )
+    report.limit("memory of the recorder", peak * 1.048576, 100, "MB")
+
+
+async def measure_rebuild(
+    report: Report, cluster: LocalCluster, folder: Path, total: int, rounds: int
+) -> None:
+    """The command also starts, checks the base and the hash, and reads a key from the result."""
+    words = etcdpilot_command(cluster, "kv", "get", "/probe", "--at", "latest")
+    costs = [cost(words) for _ in range(rounds)]
+    rebuilt = run(
+        etcdpilot_command(cluster, "kv", "get", "/", "--prefix", "--at", "latest", "-o", "json")
+    )
+    report.figure("the rebuild", " ".join(rebuilt.stderr.decode().split()))
+    async with cluster.client(timeout=120) as client:
+        last = (await client.kv.range("/")).header.revision
+        changes = []
+        async with client.watch("/", prefix=True, start_revision=2) as events:
+            async for event in events:
+                changes.append(Put(event.kv.key, event.kv.value))
+                if event.revision == last:
+                    break
+    target = RawCluster(
+        found_binaries()[-1], folder / "replay", members=1, tls=False, extra=(f"--{NO_FSYNC}",)
+    )
+    async with target, CoreClient(target.endpoints, timeout=120) as replaying:
+        await replaying.kv.get("/")
+        began = time.perf_counter()
+        for each in changes:
+            await replaying.kv.txn((), [each])
+        replay = time.perf_counter() - began
+        replayed = [
+            (x.key.decode(), x.value.decode(), x.mod_revision, x.version)
+            async for x in replaying.kv.scan()
+        ]
+    fields = ("key_text", "value_text", "mod_revision", "version")
+    assert [tuple(map(each.get, fields)) for each in json.loads(rebuilt.stdout)["kvs"]] == replayed
+    ours = [each.seconds for each in costs]
+    report.ratio(f"rebuild of {total:,} revisions", ours, [replay], "a replay", 1 / 50)
+    report.limit("memory of the rebuild", max(x.mebibytes for x in costs) * 1.048576, 100, "MB")
+
+
+def newest_revision(store: Path) -> int:
+    newest = max(store.glob("*.stream/*/*.seg"), default=None)
+    if newest is None:
+        return 0
+    with newest.open("rb") as file:
+        return int(json.loads(file.readline())["last"])
+
+
+def processor_seconds(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def peak_mebibytes(pid: int) -> float:
+    return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,5 @@
+"""Continuous backup: every revision after a snapshot, in a chain of segments.
+
+`segments.py` has the format. `recorder.py` writes chains, with `following.py` for what etcd tells.
+`chains.py` reads them, `moments.py` finds a moment in them, and `rebuilding.py` makes its snapshot.
+"""

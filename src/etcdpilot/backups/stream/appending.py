@@ -1,0 +1,97 @@
+"""Appends segments to the chain of one cluster ID, through any failure of the store."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Protocol, TypeVar
+
+from etcdpilot.backups.interface import AlreadyThere, StoredFile, StoreFailed
+from etcdpilot.backups.stream.chains import BrokenChain, Chains
+from etcdpilot.backups.stream.segments import Segment, SegmentHead, packed
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.stream import StreamGap
+
+Result = TypeVar("Result")
+FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0
+
+
+class RecorderListener(Protocol):
+    """Is told what the recorder does."""
+
+    def says(self, text: str) -> None: ...
+
+    def fails(self, error: EtcdpilotError) -> None:
+        """It tries again."""
+        ...
+
+    def wrote(self, head: SegmentHead, digest: str) -> None: ...
+
+    def found_gaps(self, gaps: tuple[StreamGap, ...]) -> None:
+        """All of the present chain."""
+        ...
+
+
+class OtherRecorder(Exception):
+    """It has written the segment that this one wanted to write."""
+
+
+async def patiently(call: Callable[[], Awaitable[Result]], listener: RecorderListener) -> Result:
+    """Repeat a call of the store until it answers."""
+    pause = FIRST_PAUSE
+    while True:
+        try:
+            return await call()
+        except StoreFailed as error:
+            listener.fails(error)
+        await asyncio.sleep(pause)
+        pause = min(2 * pause, LONGEST_PAUSE)
+
+
+class PatientChains(Chains):
+    """For the recorder, which must not take a failed call for a missing file."""
+
+    def __init__(self, chains: Chains, listener: RecorderListener) -> None:
+        super().__init__(chains.store, chains.cluster, chains.keys, chains.noted)
+        self._plain, self._listener = chains, listener
+
+    async def files(self, prefix: str) -> tuple[StoredFile, ...]:
+        return await patiently(lambda: self._plain.files(prefix), self._listener)
+
+    async def segment(self, cluster_id: str, number: int) -> Segment:
+        return await patiently(lambda: self._plain.segment(cluster_id, number), self._listener)
+
+
+@dataclass
+class ChainWriter:
+    """`number` and `digest`: of the last segment. `unsent` waits for the store: its bytes stay the
+    same, so that a write whose answer was lost is recognised."""
+
+    chains: PatientChains
+    listener: RecorderListener
+    number: int = 0
+    digest: str = ""
+    unsent: tuple[SegmentHead, bytes, str] | None = None
+
+    async def append(self, head: SegmentHead, body: bytes) -> None:
+        self.unsent = (head, *packed(head, body, self.chains.keys))
+        await self.finish()
+
+    async def finish(self) -> None:
+        """OtherRecorder if another segment is in its place."""
+        if self.unsent is None:
+            return
+        head, content, digest = self.unsent
+        try:
+            await patiently(lambda: self.chains.store.put(head.name, content), self.listener)
+        except AlreadyThere:
+            try:
+                there = (await self.chains.segment(head.cluster_id, head.number)).digest
+            except BrokenChain:
+                there = ""
+            if there != digest:
+                self.unsent = None
+                raise OtherRecorder from None
+        self.number, self.digest, self.unsent = head.number, digest, None
+        self.listener.wrote(head, digest)

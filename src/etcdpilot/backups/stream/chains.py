@@ -1,0 +1,266 @@
+"""Reads the chains in a store: one for each ID that the cluster has had.
+
+A stretch is the segments that name the same base. Their heads say where it begins, so the list of
+all stretches takes two segments for each.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import defaultdict, deque
+from collections.abc import AsyncGenerator, Collection
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import islice
+
+from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, StoredFile
+from etcdpilot.backups.stream.protection import SegmentKeys
+from etcdpilot.backups.stream.segments import (
+    NAME,
+    BadSegment,
+    ChainBase,
+    Segment,
+    SegmentHead,
+    folder_of_chains,
+    parsed,
+    segment_name,
+)
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.reports.stream import Recording
+
+READ_AHEAD, BYTES_AHEAD = 16, 4 << 20
+MOST_DAMAGED = 20  # segments in a row that are reported one by one
+
+
+class BrokenChain(Refused):
+    """A segment or a base is missing, damaged or not authentic. `why` names it."""
+
+    def __init__(self, why: str) -> None:
+        super().__init__(
+            "The recorded changes cannot be used. Nothing was changed.",
+            why=why,
+            remedy=Remedy(
+                "Choose a moment before the damage, a later snapshot, or a copy in another store. To see them:",
+                Command("backup list"),
+            ),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Stretch:
+    """`first` and `last`: the heads at its ends. `usable`: the last one before a missing file; None
+    if nothing can be restored."""
+
+    first: SegmentHead
+    last: SegmentHead
+    usable: SegmentHead | None
+    problem: str = ""
+
+    @property
+    def base(self) -> ChainBase:
+        return self.last.base
+
+    @property
+    def since(self) -> datetime:
+        return self.first.marks[0].answered
+
+
+@dataclass(frozen=True, slots=True)
+class Chain:
+    """`stretches` are in their order. `lost_end`: why its newest segments cannot be read."""
+
+    cluster_id: str
+    stretches: tuple[Stretch, ...]
+    problems: tuple[str, ...]
+    lost_end: str = ""
+
+
+@dataclass
+class Chains:
+    """`noted`: what the recorder has noted on this machine."""
+
+    store: SnapshotStore
+    cluster: str
+    keys: SegmentKeys
+    noted: Recording | None = None
+    sizes: dict[str, dict[int, int]] = field(default_factory=dict)  # by cluster ID and number
+
+    async def look(self, cluster_id: str = "") -> None:
+        """Fill `sizes`, for one chain or for all."""
+        sizes: dict[str, dict[int, int]] = defaultdict(dict)
+        only = f"{cluster_id}/" if cluster_id else ""
+        for file in await self.files(folder_of_chains(self.cluster) + only):
+            if found := NAME.fullmatch(file.name):
+                sizes[found[1]][int(found[2])] = file.size
+        self.sizes = dict(sizes)
+
+    async def files(self, prefix: str) -> tuple[StoredFile, ...]:
+        try:
+            return await self.store.list(prefix)
+        except NoBucket:
+            raise
+        except NotThere:
+            return ()
+
+    @property
+    def witness(self) -> Recording | None:
+        return self.noted if self.noted and self.noted.store == self.store.url else None
+
+    async def all(self) -> list[Chain]:
+        """From old to new."""
+        await self.look()
+        ids = {*self.sizes, *([self.witness.cluster_id] if self.witness else [])}
+        if not ids:
+            return []
+        names = {each.name for each in await self.files(f"{self.cluster}/")}
+        chains = [await self._chain(each, names) for each in sorted(ids)]
+        chains.sort(key=self._end_of)
+        return chains
+
+    def _end_of(self, chain: Chain) -> float:
+        """One that cannot be read counts as the newest, unless the recorder has noted another."""
+        if chain.stretches:
+            return chain.stretches[-1].last.until.timestamp()
+        return 0 if self.witness and self.witness.cluster_id != chain.cluster_id else math.inf
+
+    async def segment(self, cluster_id: str, number: int) -> Segment:
+        """BrokenChain unless it is there and intact."""
+        name = segment_name(self.cluster, cluster_id, number)
+        try:
+            return parsed(name, await self.content(name), self.keys)
+        except NoBucket:
+            raise
+        except NotThere:
+            raise BrokenChain(self.missing(cluster_id, number)) from None
+        except BadSegment as wrong:
+            raise BrokenChain(f"The segment {name} {wrong}.") from None
+
+    async def content(self, name: str) -> bytes:
+        return b"".join([chunk async for chunk in self.store.get(name)])
+
+    def missing(self, cluster_id: str, number: int) -> str:
+        name = segment_name(self.cluster, cluster_id, number)
+        return f"The segment {name} is missing in {self.store.url}."
+
+    async def in_order(self, cluster_id: str, first: int) -> AsyncGenerator[Segment, None]:
+        """Up to the end of the chain, or to a gap. BrokenChain at the first one that is missing or
+        damaged, or does not continue the one before."""
+        sizes = self.sizes.get(cluster_id, {})
+        numbers = iter(range(first, max(sizes, default=0) + 1))
+        ahead: deque[tuple[int, asyncio.Task[Segment]]] = deque()
+        before: Segment | None = None
+        try:
+            while True:
+                for number in islice(numbers, room_in(ahead)):
+                    task = asyncio.create_task(self.segment(cluster_id, number))
+                    ahead.append((sizes.get(number, 0), task))
+                if not ahead:
+                    return
+                segment = await ahead.popleft()[1]
+                if before is not None and begins_anew(segment.head):
+                    return
+                if before is not None:
+                    require_link(before, segment)
+                yield (before := segment)
+        finally:
+            for _, task in ahead:
+                task.cancel()
+            await asyncio.gather(*(task for _, task in ahead), return_exceptions=True)
+
+    async def _chain(self, cluster_id: str, backups: Collection[str]) -> Chain:
+        numbers = sorted(self.sizes.get(cluster_id, {}))
+        stretches: list[Stretch] = []
+        problems: list[str] = []
+        lost_end, left = await self.cut_off(cluster_id), list(numbers)
+        while left and len(problems) < MOST_DAMAGED:
+            try:
+                last = (await self.segment(cluster_id, left[-1])).head
+            except BrokenChain as broken:
+                problems.append(broken.why)
+                lost_end = lost_end or ("" if stretches else broken.why)
+                left.pop()
+                continue
+            own = [each for each in left if each >= last.base.named_from]
+            del left[-len(own) :]
+            # What `prune` leaves of a stretch, for the base after it.
+            is_rest = bool(stretches) and last.base.needs_from < numbers[0]
+            if not is_rest:
+                stretches.insert(0, await self._stretch(last, own[0], backups))
+        problems += [each.problem for each in stretches if each.problem]
+        found = tuple(dict.fromkeys(filter(None, (*problems, lost_end))))
+        return Chain(cluster_id, tuple(stretches), found, lost_end)
+
+    async def _stretch(self, last: SegmentHead, first: int, backups: Collection[str]) -> Stretch:
+        base, cluster_id = last.base, last.cluster_id
+        try:
+            head = last if first == last.number else (await self.segment(cluster_id, first)).head
+        except BrokenChain as broken:
+            return Stretch(last, last, None, broken.why)
+        if f"{base.name}.json" not in backups:
+            return Stretch(head, last, None, self.missing_base(base))
+        absent = self.first_absent(last)
+        if not absent:
+            return Stretch(head, last, last)
+        try:
+            is_left = absent > base.named_from
+            usable = (await self.segment(cluster_id, absent - 1)).head if is_left else None
+        except BrokenChain:
+            usable = None
+        return Stretch(head, last, usable, self.missing(cluster_id, absent))
+
+    def missing_base(self, base: ChainBase) -> str:
+        return f"The snapshot {base.name}, which the segments continue, is missing in {self.store.url}."
+
+    def first_absent(self, head: SegmentHead) -> int:
+        """Of the segments that a restore of this one needs; 0 if all are there."""
+        there, needed = (
+            self.sizes.get(head.cluster_id, {}),
+            range(head.base.needs_from, head.number),
+        )
+        return next((number for number in (*needed, head.number) if number not in there), 0)
+
+    async def cut_off(self, cluster_id: str) -> str:
+        """Why the chain does not end where the recorder has noted it, or nothing."""
+        noted, top = self.witness, max(self.sizes.get(cluster_id, {}), default=0)
+        if noted is None or noted.cluster_id != cluster_id or noted.number < top:
+            return ""
+        if noted.number > top:
+            return (
+                f"{self.missing(cluster_id, top + 1)} The end of the chain was cut off: "
+                f"the recorder has written it up to revision {noted.revision}."
+            )
+        try:
+            newest = await self.segment(cluster_id, top)
+        except BrokenChain as broken:
+            return broken.why
+        if newest.digest != noted.digest:
+            return f"The segment {newest.head.name} is not the one that the recorder has written."
+        return ""
+
+
+def room_in(ahead: Collection[tuple[int, object]]) -> int:
+    """How many more segments may be requested now."""
+    if sum(size for size, _ in ahead) >= BYTES_AHEAD:
+        return 0
+    return min(2, READ_AHEAD - len(ahead))
+
+
+def begins_anew(head: SegmentHead) -> bool:
+    """Whether it follows a gap."""
+    return bool(head.base.after_gap) and head.number == head.base.named_from
+
+
+def require_link(before: Segment, segment: Segment) -> None:
+    head = segment.head
+    if head.previous != before.digest:
+        raise BrokenChain(
+            f"The segment {head.name} does not continue the one before it, whose SHA-256 it names. "
+            "One of them was replaced."
+        )
+    if head.after != before.head.last:
+        raise BrokenChain(
+            f"The segment {head.name} begins after revision {head.after}, but the one before it ends "
+            f"at {before.head.last}."
+        )

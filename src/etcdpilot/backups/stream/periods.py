@@ -1,0 +1,53 @@
+"""The periods that can be restored, and the gaps between them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from etcdpilot.backups.stream.chains import Chain, begins_anew
+from etcdpilot.model.reports.stream import StreamGap
+
+
+@dataclass(frozen=True, slots=True)
+class Period:
+    """Every revision from `first` to `last` can be restored. `gap`: the one before it."""
+
+    cluster_id: str
+    first: int
+    last: int
+    since: datetime
+    until: datetime
+    gap: StreamGap | None = None
+
+    @property
+    def first_second(self) -> datetime:
+        """The first whole one that `--at` finds."""
+        return self.since + timedelta(microseconds=-self.since.microsecond % 1_000_000)
+
+
+def periods_of(chains: Sequence[Chain]) -> list[Period]:
+    """From old to new."""
+    return [period for chain in chains for period in periods_in(chain)]
+
+
+def periods_in(chain: Chain) -> list[Period]:
+    periods: list[Period] = []
+    reached = 0  # the number of the last usable segment
+    for stretch in chain.stretches:
+        base, end, oldest = stretch.base, stretch.usable, chain.stretches[0]
+        if end is None:
+            continue
+        if periods and stretch.first.number == reached + 1 and not begins_anew(stretch.first):
+            periods[-1] = replace(periods[-1], last=end.last, until=end.until)
+        else:
+            last, until = oldest.base.revision, oldest.since
+            if periods:
+                last, until = periods[-1].last, periods[-1].until
+            why = base.after_gap or "a file of the chain is missing or damaged"
+            gap = StreamGap(last, base.revision, until, stretch.since, why)
+            period = Period(chain.cluster_id, base.revision, end.last, stretch.since, end.until)
+            periods.append(period if stretch is oldest else replace(period, gap=gap))
+        reached = end.number
+    return periods

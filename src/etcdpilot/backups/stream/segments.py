@@ -1,0 +1,178 @@
+"""The format of a segment: `<cluster>.stream/<cluster ID>/<number>.seg`.
+
+Line 1 is its head, as JSON. Line 2 has the SHA-256 of line 1, and its signature. The rest is the
+body, compressed and encrypted like a snapshot. So the recorder and `backup list` need no key to
+decrypt. The head contains the SHA-256 of the body and of the head before it.
+
+The body has the number of leases, the leases, and then the records as etcd's database stores them.
+Each record follows the lengths of its name and of its value. A revision is never split.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import struct
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime
+
+from etcdpilot.backups.stream.protection import SegmentKeys
+from etcdpilot.libs.snapshot.values import KeysHash
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.codec import decode, encode
+
+SEGMENT_FORMAT = 1
+NAME = re.compile(r"[^/]+\.stream/([0-9a-f]{1,16})/([0-9]{12})\.seg")
+COUNT, LENGTHS = struct.Struct(">I"), struct.Struct(">BI")
+LEASE = struct.Struct(">qqq")
+LeaseUse = tuple[int, int, int]  # the first revision that uses it, its ID, and its TTL
+
+
+class BadSegment(ValueError):
+    """Its text completes the sentence "The segment …"."""
+
+
+@dataclass(frozen=True, slots=True)
+class TimeMark:
+    """A linearizable read: at some time between these two, the cluster was at this revision.
+    Events have no time, and arrive late while a watch catches up."""
+
+    asked: datetime
+    answered: datetime
+    revision: int
+
+
+@dataclass(frozen=True, slots=True)
+class ChainBase:
+    """The snapshot that a segment continues."""
+
+    name: str
+    sha256: str
+    revision: int
+    size: int
+    etcd: str
+    users: str  # see `following.users_digest`
+    recipients: str  # see `protection.recipients_digest`
+    needs_from: int  # the first segment that can have later revisions
+    named_from: int  # the first segment with this base
+    after_gap: str = ""  # why the revisions before it are not complete
+
+
+@dataclass(frozen=True, slots=True)
+class SegmentHead:
+    """It has the revisions above `after`, up to `last`. There may be none."""
+
+    cluster: str
+    cluster_id: str
+    number: int
+    previous: str  # the digest of the segment before it
+    base: ChainBase
+    after: int
+    last: int
+    marks: tuple[TimeMark, ...]  # they begin with the last one of the segment before
+    users: str = ""
+    hashes: tuple[KeysHash, ...] = ()  # from etcd, for revisions up to `last`
+    open_leases: int = 0  # whose TTLs a later segment will bring
+    shape: int = 0  # of the revision `last`: see `following.shape_of`
+    bytes_since_base: int = 0
+    body_sha256: str = ""
+    format: int = SEGMENT_FORMAT
+
+    @property
+    def name(self) -> str:
+        return segment_name(self.cluster, self.cluster_id, self.number)
+
+    @property
+    def until(self) -> datetime:
+        return self.marks[-1].answered
+
+
+@dataclass(frozen=True, slots=True)
+class Segment:
+    head: SegmentHead
+    digest: str
+    body: bytes  # as it is stored
+    signature: str = ""
+    doubt: str = ""  # why its origin is not proven, although signatures are expected
+
+
+def folder_of_chains(cluster: str) -> str:
+    """Apart from the snapshots, so that listing those stays fast."""
+    return f"{cluster}.stream/"
+
+
+def segment_name(cluster: str, cluster_id: str, number: int) -> str:
+    """It depends only on the place in the chain, so that two recorders cannot both write there."""
+    return f"{folder_of_chains(cluster)}{cluster_id}/{number:012d}.seg"
+
+
+def framed(name: bytes, value: bytes) -> bytes:
+    return LENGTHS.pack(len(name), len(value)) + name + value
+
+
+def body_of(leases: Sequence[LeaseUse], records: Iterable[bytes]) -> bytes:
+    """`records` are `framed`."""
+    return b"".join((COUNT.pack(len(leases)), *(LEASE.pack(*each) for each in leases), *records))
+
+
+def split_body(body: bytes) -> tuple[list[LeaseUse], bytes]:
+    end = COUNT.size + LEASE.size * COUNT.unpack_from(body)[0]
+    return list(LEASE.iter_unpack(body[COUNT.size : end])), body[end:]
+
+
+def records_in(frames: bytes) -> Iterator[tuple[bytes, bytes]]:
+    at, lengths = 0, LENGTHS.unpack_from
+    while at < len(frames):
+        name_length, value_length = lengths(frames, at)
+        middle = at + LENGTHS.size + name_length
+        at = middle + value_length
+        yield frames[middle - name_length : middle], frames[middle:at]
+
+
+def packed(head: SegmentHead, body: bytes, keys: SegmentKeys) -> tuple[bytes, str]:
+    """The content of the file, and its digest."""
+    sealed = keys.seal(body)
+    head = replace(head, body_sha256=hashlib.sha256(sealed).hexdigest())
+    line = json.dumps(encode(head, tagged=False), separators=(",", ":")).encode()
+    digest = hashlib.sha256(line).hexdigest()
+    return b"\n".join((line, f"{digest} {keys.sign(digest)}".encode(), sealed)), digest
+
+
+def parsed(name: str, content: bytes, keys: SegmentKeys) -> Segment:
+    """BadSegment unless this is the intact segment of that name."""
+    try:
+        line, proof, body = content.split(b"\n", 2)
+        digest, signature = proof.decode("ascii").split(" ", 1)
+    except ValueError:
+        raise BadSegment("is damaged: it does not begin with a head and its SHA-256") from None
+    if hashlib.sha256(line).hexdigest() != digest:
+        raise BadSegment("is damaged: its head does not have the SHA-256 that follows it")
+    head = head_of(line)
+    trust = keys.judge(digest, signature, head.until)
+    if not trust.is_accepted:
+        raise BadSegment(
+            f"is not trusted: {trust.doubt}. To use it anyway, add --without-signature"
+        )
+    if hashlib.sha256(body).hexdigest() != head.body_sha256:
+        raise BadSegment("is damaged: its body does not have the SHA-256 that its head names")
+    if head.name != name:
+        raise BadSegment(f"is in the wrong place: it was written as {head.name}")
+    return Segment(head, digest, body, signature, trust.doubt)
+
+
+def head_of(line: bytes) -> SegmentHead:
+    try:
+        document = json.loads(line)
+        written_as = document["format"]
+        head: SegmentHead | None = (
+            decode(SegmentHead, document) if written_as == SEGMENT_FORMAT else None
+        )
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise BadSegment(f"has a head that cannot be read: {error}") from None
+    if head is None:
+        raise BadSegment(f"has format {written_as}, which this version of etcdpilot cannot read")
+    if not head.marks or not 0 < head.base.needs_from <= head.base.named_from <= head.number:
+        raise BadSegment("has a head that contradicts itself")
+    return head

@@ -1,0 +1,74 @@
+"""`backup stream`: records every change of a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import partial
+
+import click
+
+from etcdpilot.console.backup_stores import with_target
+from etcdpilot.console.endpoints import opened
+from etcdpilot.console.invocation import FILE, Invocation, shared
+from etcdpilot.console.text import clean
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.stream import in_utc
+
+FILE_SECONDS = 5.0
+
+
+@click.command()
+@shared(FILE)
+@with_target
+def stream(call: Invocation, url: str | None) -> None:
+    """Record every change, so that the cluster can be restored to any moment. Runs until Ctrl-C.
+
+    It continues where it has stopped, and takes a snapshot when it needs one. To run it as a
+    service, set `backup.stream` in the cluster file, and run `upkeep install`.
+    """
+    asyncio.run(until_stopped(call, url))
+
+
+async def until_stopped(call: Invocation, url: str | None) -> None:
+    recording = asyncio.create_task(follow_the_file(call, url))
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, recording.cancel)
+    with suppress(asyncio.CancelledError):
+        await recording
+    log("Stopped.")
+
+
+async def follow_the_file(call: Invocation, url: str | None) -> None:
+    """Begins again when the cluster file changes, so that new members, stores and keys apply."""
+    from etcdpilot.backups.stream.recorder import first_to_end
+    from etcdpilot.workflows.streaming import record_selected
+
+    chosen, reached = call.select_cluster(needs_hosts=False), call.choose_cluster()
+
+    async def await_change() -> None:
+        nonlocal chosen, reached
+        seen = None
+        while True:
+            await asyncio.sleep(FILE_SECONDS)
+            with suppress(OSError):
+                if seen == (seen := chosen.file.stat().st_mtime_ns):
+                    continue
+            try:
+                if (now := call.select_cluster(needs_hosts=False)).wanted != chosen.wanted:
+                    chosen, reached = now, call.choose_cluster()
+                    return
+            except EtcdpilotError as error:
+                log(f"! {error.what} Going on with the earlier settings.")
+
+    while True:
+        recording = record_selected(chosen, url, partial(opened, reached, call.external), log)
+        await first_to_end((recording, await_change()), [])
+        log(f"{chosen.file} has changed.")
+
+
+def log(text: str) -> None:
+    with suppress(OSError):  # a full disk or a closed pipe must not end the recording
+        click.echo(f"{in_utc(datetime.now(UTC))}  {clean(text)}")

@@ -1,0 +1,79 @@
+"""Whether `backup stream` records, by what it has noted in the state directory."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.stream import SILENT_AFTER, Recording, in_utc
+from etcdpilot.model.units import plural
+
+GAP_IS_NEWS = timedelta(days=1)
+
+
+def recording_of(evidence: ClusterEvidence) -> Recording | None:
+    backups = evidence.desired.backups if evidence.desired else None
+    return backups.recording if backups else None
+
+
+def not_recording(evidence: ClusterEvidence) -> Iterator[Finding]:
+    noted = recording_of(evidence)
+    if noted is None or not noted.is_silent(evidence.now):
+        return
+    remedy = Remedy(
+        "Install the recorder as a service, or start it again:",
+        Command("upkeep install"),
+        "Or run it here, and see what it reports:",
+        Command("backup stream"),
+    )
+    why = f"The recorder has last reported: {noted.trouble}" if noted.trouble else ""
+    if noted.until is None:
+        what = "The cluster file asks for `backup.stream`, but nothing was recorded from here."
+        yield Finding("BAK-005", Severity.WARNING, CLUSTER, what, why, remedy)
+    else:
+        what = (
+            f"No changes were recorded since {in_utc(noted.until)}, at revision {noted.revision}."
+        )
+        why = why or "Later moments cannot be restored. After the next compaction, there is a gap."
+        yield Finding("BAK-005", Severity.ERROR, CLUSTER, what, why, remedy)
+
+
+def gaps_in_recording(evidence: ClusterEvidence) -> Iterator[Finding]:
+    noted = recording_of(evidence)
+    gaps = [
+        each for each in (noted.gaps if noted else ()) if evidence.now - each.until < GAP_IS_NEWS
+    ]
+    if not gaps:
+        return
+    gap = gaps[-1]
+    more = f" There were {plural(len(gaps), 'gap')} in the last day." if gaps[1:] else ""
+    yield Finding(
+        "BAK-006",
+        Severity.WARNING,
+        CLUSTER,
+        f"The recorded changes have a gap from {in_utc(gap.since)} to {in_utc(gap.until)}.{more}",
+        f"The cause: {gap.why}. The moments between revisions {gap.last} and {gap.resumed} cannot be restored. "
+        "A snapshot has closed it, so later ones can.",
+        "See what can be restored: " + Command("backup list"),
+    )
+
+
+def not_copying(evidence: ClusterEvidence) -> Iterator[Finding]:
+    noted = recording_of(evidence)
+    since = noted.uncopied_since if noted else None
+    if noted is not None and since is not None and evidence.now - since > SILENT_AFTER:
+        yield Finding(
+            "BAK-005",
+            Severity.WARNING,
+            CLUSTER,
+            f"The second store has got no recorded changes since {in_utc(since)}.",
+            noted.copy_trouble,
+            "Repair that store. The recorder then copies what is missing.",
+        )
+
+
+RULES = (not_recording, not_copying, gaps_in_recording)

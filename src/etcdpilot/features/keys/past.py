@@ -1,0 +1,149 @@
+"""Keys as they were: from etcd's own history, from a backup, or from the recorded changes."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from itertools import pairwise
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console.backup_stores import Finder, opened_snapshot
+from etcdpilot.console.moments import chains_of, snapshot_or_moment
+from etcdpilot.console.selecting import NoClusterFile, find_file
+from etcdpilot.console.text import clean
+from etcdpilot.etcd.errors import Compacted, Unavailable
+from etcdpilot.features.keys.arguments import KeyCluster
+from etcdpilot.features.keys.reading import (
+    CompactedGap,
+    KeyPage,
+    KeySelection,
+    each_of,
+    keys_in_etcd,
+)
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.etcd.answers import Header, WatchEvent
+from etcdpilot.model.moments import PastMoment
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.libs.snapshot.bbolt import BoltFile
+
+
+@dataclass(frozen=True, slots=True)
+class PastState:
+    """A backup or a recorded moment. With neither, etcd itself."""
+
+    where: KeyCluster
+    moment: PastMoment | None = None
+    backup: str | None = None
+    ignore_hash: bool = False
+
+    async def outside_etcd(self, revision: int) -> PastState | None:
+        """None if etcd is to be asked for this revision; 0 is the present one."""
+        if self.moment is not None or self.backup is not None:
+            return self
+        if await is_only_recorded(self.where, revision):
+            return replace(self, moment=PastMoment(revision=revision))
+        return None
+
+    @asynccontextmanager
+    async def database(self) -> AsyncIterator[BoltFile]:
+        if self.moment is not None and self.where.has_endpoints:
+            raise SpecError(
+                "Recorded changes are found through the cluster file, not through --endpoints or --host.",
+                remedy="Name the cluster with -f, or name a revision that etcd still has, or a backup.",
+            )
+        finder, backup = finder_of(self.where), self.backup or ""
+        opening = snapshot_or_moment(finder, backup, self.moment, ignore_hash=self.ignore_hash)
+        async with opening as snapshot:
+            with opened_snapshot(snapshot) as database:
+                yield database
+
+
+def finder_of(where: KeyCluster) -> Finder:
+    return Finder(where.file, where.state, os.environ.get("ETCDPILOT_BACKUPS") or None)
+
+
+def has_cluster_file(where: KeyCluster) -> bool:
+    """With --endpoints, a cluster file that lies here may be that of another cluster."""
+    try:
+        return not where.has_endpoints and bool(where.file or find_file())
+    except NoClusterFile:
+        return False
+
+
+async def is_only_recorded(where: KeyCluster, revision: int) -> bool:
+    """Whether etcd has compacted this revision or does not answer, and changes are recorded."""
+    if not revision or not has_cluster_file(where):
+        return False
+    try:
+        async with where.client() as client:
+            await client.kv.range(b"\0", revision=revision, count_only=True)
+    except (Compacted, Unavailable):
+        with suppress(EtcdpilotError):  # then etcd's answer is the error to report
+            chains = chains_of(finder_of(where))
+            await chains.look()
+            return bool(chains.sizes)
+    except EtcdpilotError:  # the read itself reports it
+        pass
+    return False
+
+
+@asynccontextmanager
+async def keys_then(past: PastState, wanted: KeySelection) -> AsyncIterator[KeyPage]:
+    """From etcd if it still has `wanted.revision`. A backup is read at that revision."""
+    if offline := await past.outside_etcd(wanted.revision):
+        async with offline.database() as database:
+            yield page_of(database, wanted)
+    else:
+        async with keys_in_etcd(past.where, wanted) as found:
+            yield found
+
+
+def page_of(database: BoltFile, wanted: KeySelection) -> KeyPage:
+    from etcdpilot.features.keys.backup_keys import sorted_keys
+    from etcdpilot.libs.snapshot.mvcc import read_revisions
+
+    found = sorted_keys(database, wanted.key, wanted.revision)
+    found = found if wanted.prefix else [each for each in found if each.key == wanted.key]
+    header = Header(0, 0, wanted.revision or read_revisions(database).current, 0)
+    return KeyPage(header, len(found), each_of(tuple(found[: wanted.limit or None])))
+
+
+async def with_recorded(
+    where: KeyCluster, client: CoreClient, key: bytes, live: tuple[WatchEvent, ...]
+) -> list[WatchEvent | CompactedGap]:
+    """Add the changes that etcd has compacted, and mark the gaps between the recorded periods."""
+    from etcdpilot.backups.stream.history import recorded_history
+    from etcdpilot.observing.key_history import oldest_revision
+
+    if not has_cluster_file(where):
+        return list(live)
+    try:
+        chains = chains_of(finder_of(where))
+        own = as_hex((await client.kv.range(key, count_only=True)).header.cluster_id)
+        chain = next((each for each in await chains.all() if each.cluster_id == own), None)
+        oldest = await oldest_revision(client) if chain else 1
+        if chain is None or oldest <= 1:
+            return list(live)
+        recorded = await recorded_history(chains, chain, key, oldest)
+    except EtcdpilotError as error:
+        click.echo(clean(f"! Recorded changes are left out: {error.why or error.what}"), err=True)
+        return list(live)
+    for problem in chain.problems:
+        click.echo(clean(f"! {problem}"), err=True)
+    spans = sorted((*recorded.covered, (oldest, oldest)))
+    gaps = [
+        (end + 1, CompactedGap(end + 1, max(start, end + 2)))
+        for (_, end), (start, _) in pairwise(spans)
+        if end < start <= oldest
+    ]
+    events = {each.revision: each for each in (*recorded.events, *live)}
+    ordered: list[tuple[int, WatchEvent | CompactedGap]] = [*gaps, *events.items()]
+    return [each for _, each in sorted(ordered, key=lambda each: each[0])] if events else []

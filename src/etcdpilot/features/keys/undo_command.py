@@ -1,0 +1,187 @@
+"""`kv undo`: shows what has changed below a prefix, and writes the earlier values back."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import Counter
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console import documents
+from etcdpilot.console.advice import say
+from etcdpilot.console.backup_stores import with_keys
+from etcdpilot.console.completion import complete_backups
+from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
+from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only, shown
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, SpecError
+from etcdpilot.model.moments import PastMoment
+from etcdpilot.model.units import plural
+
+if TYPE_CHECKING:
+    from etcdpilot.features.keys.past import PastState
+    from etcdpilot.features.keys.undoing import KeyUndo, UndoPlan
+
+MOST_SHOWN = 50
+EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to delete"}
+
+
+@click.command()
+@of_cluster
+@click.argument("names", metavar="PREFIX", nargs=-1, type=click.UNPROCESSED)
+@at_option("Undo the changes after", "--since", "--at")
+@click.option("--revision", default=None, type=click.IntRange(1), help="Go back to this revision.")
+@click.option(
+    "--backup",
+    metavar="NAME|FILE|latest",
+    default=None,
+    help="Go back to the keys of this backup.",
+    shell_complete=complete_backups,
+)
+@click.option("--only-missing", is_flag=True, help="Bring back deleted keys, and change no other.")
+@click.option(
+    "--drop-leases", is_flag=True, help="Also write keys whose lease has ended. They never expire."
+)
+@IGNORE_HASH
+@with_keys
+@click.option("--dry-run", is_flag=True, help="Show all differences, and change nothing.")
+@click.option("--yes", is_flag=True, help="Do not ask.")
+def undo(
+    where: KeyCluster,
+    output: str,
+    names: tuple[str, ...],
+    at: PastMoment | None,
+    revision: int | None,
+    backup: str | None,
+    only_missing: bool,
+    drop_leases: bool,
+    ignore_hash: bool,
+    dry_run: bool,
+) -> None:
+    """Give the keys below PREFIX their earlier values, and delete those that were created later.
+
+    Shows the differences and asks first. A key that somebody changes after that stays as it is, and
+    the command then exits with 1. After an interruption, run it again.
+    """
+    from etcdpilot.features.keys.past import PastState
+
+    if not names or not (at or revision or backup):
+        raise SpecError(
+            f"{'The moment to go back to' if names else 'The argument PREFIX'} is missing.",
+            remedy=Remedy(
+                "For example:",
+                Command("kv undo PREFIX --since 10m"),
+                Command("kv undo PREFIX --revision REVISION"),
+                Command("kv undo PREFIX --backup latest"),
+            ),
+        )
+    if at is not None:
+        one_moment(at, revision, backup)
+    past = PastState(where, at, backup, ignore_hash)
+    options = {"only_missing": only_missing, "drop_leases": drop_leases}
+    as_json = output == "json"
+    work = asyncio.run(
+        carry_out(past, only(names, "undo"), revision or 0, options, dry_run, as_json)
+    )
+    if as_json:
+        click.echo(documents.dump(undo_document(work, dry_run)))
+    elif work.plan.reversals and not dry_run:
+        show_result(work)
+    sys.exit(1 if work.kept or work.expired else 0)
+
+
+async def carry_out(
+    past: PastState,
+    prefix: bytes,
+    revision: int,
+    options: dict[str, bool],
+    dry_run: bool,
+    as_json: bool,
+) -> KeyUndo:
+    from etcdpilot.console.dialog import confirm, wait_for_answer
+    from etcdpilot.features.keys import views
+    from etcdpilot.features.keys.past import keys_then
+    from etcdpilot.features.keys.reading import KeySelection
+    from etcdpilot.features.keys.undoing import KeyUndo, plan_undo
+
+    async def agree() -> None:
+        if not past.where.yes:
+            await wait_for_answer(lambda: confirm(f"Change {plural(len(plan.reversals), 'key')}?"))
+
+    counter = views.Counter(as_json)
+    async with past.where.client() as client:
+        async with keys_then(past, KeySelection(prefix, True, revision)) as earlier:
+            plan = await plan_undo(client, prefix, earlier.kvs, **options)
+        if not as_json or not (dry_run or past.where.yes):
+            click.echo("\n".join(plan_lines(plan, None if dry_run else MOST_SHOWN)), err=as_json)
+        work = KeyUndo(client, plan, lambda done: counter.show(done, len(plan.reversals)))
+        try:
+            if plan.reversals and not dry_run:
+                await work.run(agree)
+        except ClusterFailed as error:
+            again = Command("kv undo {}", shown(prefix))
+            if past.backup is not None:
+                again = again.plus("--backup {}", past.backup)
+            if past.backup is None or revision:
+                again = again.plus("--revision {}", revision or earlier.header.revision)
+            flags = [f"--{name.replace('_', '-')}" for name, is_on in options.items() if is_on]
+            done = f"{len(work.undone)} of {plural(len(plan.reversals), 'key')} were changed. To continue:"
+            error.advice = Remedy(error.advice, done, again.plus("{}", flags))
+            raise
+        finally:
+            counter.end()
+    return work
+
+
+def plan_lines(plan: UndoPlan, most: int | None) -> list[str]:
+    from etcdpilot.features.keys.views import difference_text
+
+    differences = [each.difference for each in plan.reversals]
+    counts = Counter(each.change.value for each in differences)
+    lines: list[str] = []
+    for kind in EFFECTS:  # so that thousands of one kind do not hide the others
+        own = [each for each in differences if each.change.value == kind]
+        lines += map(difference_text, own[:most])
+        if most is not None and len(own) > most:
+            lines.append(f"… and {len(own) - most} more {EFFECTS[kind]}. --dry-run shows all.")
+    totals = [f"{counts[kind]} {effect}" for kind, effect in EFFECTS.items()]
+    lines.append("    ".join(totals) if differences else "Nothing to undo.")
+    if plan.expired:
+        names = some_of([each.key for each in plan.expired])
+        lines.append(
+            f"! Left out, because their lease has ended: {names}. --drop-leases writes them."
+        )
+    return lines
+
+
+def show_result(work: KeyUndo) -> None:
+    click.echo(f"{plural(len(work.undone), 'key')} changed")
+    if work.kept:
+        click.echo(f"! Kept, because others have changed them meanwhile: {some_of(work.kept)}")
+    if work.expired:
+        click.echo(f"! Left out, because their lease has just ended: {some_of(work.expired)}")
+    if work.undone:
+        back = Command("kv undo {} --revision {}", shown(work.plan.prefix), work.plan.revision)
+        say(Remedy("To take this back:", back), err=True)
+
+
+def some_of(keys: Sequence[bytes]) -> str:
+    more = f" and {len(keys) - 10} more" if len(keys) > 10 else ""
+    return ", ".join(map(shown, keys[:10])) + more
+
+
+def undo_document(work: KeyUndo, dry_run: bool) -> dict[str, object]:
+    from etcdpilot.features.keys.views import difference_document
+
+    plan = work.plan
+    return {
+        "revision": plan.revision,
+        "differences": [difference_document(each.difference) for each in plan.reversals],
+        "done": not dry_run,
+        "changed": len(work.undone),
+        "kept": [shown(each) for each in work.kept],
+        "lease_ended": [shown(key) for key in (*(x.key for x in plan.expired), *work.expired)],
+    }

@@ -1,0 +1,20 @@
+"""Opens the chains of a cluster, for whoever reads, writes or prunes them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.backups.stream.chains import Chains
+from etcdpilot.backups.stream.protection import SegmentKeys
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import RECORDING
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.interface import SnapshotStore
+
+
+def chains_in(store: SnapshotStore, cluster: str, root: Path | None) -> Chains:
+    """`root`: the state directory, which knows where the newest chain ends."""
+    noted = StateFolder(root).read(RECORDING) if root is not None else None
+    return Chains(store, cluster, SegmentKeys(store.keyring), noted)
