@@ -274,6 +274,6 @@ def end_faults(user, *, hosts_return):
         for machine in world.machines.values():
             if machine.is_on and any(machine.data.values()):
                 world.start(machine.service("etcd"))
-    world.pass_time(60)
+    world.pass_time(400 if variant.in_pods else 60)  # until Kubernetes gives a lost node up
     world.settle()
     user.say("nothing fails any more")

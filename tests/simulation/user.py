@@ -19,6 +19,7 @@ from tests.simulation.world.tls import parsed
 INTERNAL_ERROR = 70
 LOCK_SECONDS = 31.0
 LOCKED = re.compile(r"^✗ Another etcdpilot|^✗ .*is locked", re.M)
+OF_HOSTS = re.compile(r"systemctl|journalctl|\bssh |\bsudo |etcdpilot (member|destroy).* HOST")
 START_BY_HAND = re.compile(r"^Start etcd (\S+) on (\S+), with an empty data directory", re.M)
 
 
@@ -139,6 +140,8 @@ class User:
                 lines = file.read().splitlines()
             self.transcript += lines[-12:]
             raise Failure(f"`{name}` ends with a traceback: {lines[-1]}")
+        if self.site.variant.in_pods and (found := OF_HOSTS.search(result.text)):
+            raise Failure(f"`{name}` speaks of `{found[0]}` to the user of a cluster in pods")
         for words in advice.suggestions(result.text, complete=True):
             if why := advice.why_unusable(words, result.words):
                 raise Failure(f"The suggestion `{shlex.join(words[:2])}` of `{name}` {why}")

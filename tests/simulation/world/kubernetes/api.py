@@ -141,24 +141,19 @@ class MemoryKube:
                     volume.node.data[volume.key] = restored_data(
                         self.world, sandbox.received, flags
                     )
-            case ("sh", "-c", script, _, mark, _) if "member/wal" in script:
+            case ("sh", "-c", script, _, _) if "member/wal" in script:
                 if (data := sandbox.volume.data) is None:
                     return ExecOutcome(2, b"", b"sh: can't cd to the data directory")
-                await stdout(self.files_of(data, mark.encode()))
+                names = ("db", DAMAGED) if data.is_damaged else ("db",)
+                return ExecOutcome(0, " ".join(f"member/snap/{x}" for x in names).encode(), b"")
+            case ("cat", path):  # the database contains the whole log
+                if path.endswith("/db"):
+                    await stdout(self.world.database(sandbox.volume.data.store, "survivor"))
             case (_, "check", "v2store", *_):
                 pass
             case _:
                 raise NotSimulated(f"{command[:3]} in a pod")
         return ExecOutcome(0, b"", b"")
-
-    def files_of(self, data, mark):
-        """The database contains the whole log."""
-        files = {"db": self.world.database(data.store, "survivor")}
-        files |= {DAMAGED: b""} if data.is_damaged else {}
-        parts = (
-            mark + f"member/snap/{name}".encode() + mark + each for name, each in files.items()
-        )
-        return b"".join((*parts, mark, mark))
 
 
 class Upload:
