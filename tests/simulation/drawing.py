@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from tests.simulation import in_pods
 from tests.simulation.commands import CHANGING, LOOKING, OF_EXTERNAL_CLUSTERS
-from tests.simulation.variants import Variant, draw_variant
+from tests.simulation.variants import Variant, draw_variant, perhaps_in_pods
 
 # Each is followed by `apply`.
 EDITS = {
@@ -70,7 +70,7 @@ class Sequence:
 
 def draw(seed, *, only_pods=False):
     chance = random.Random(seed)
-    variant = draw_variant(chance)
+    variant = perhaps_in_pods(draw_variant(chance), seed)
     if only_pods:
         tls = "off" if variant.tls == "off" else "own"
         selection = variant.selection.replace("--endpoints", "-f")

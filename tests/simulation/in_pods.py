@@ -54,7 +54,7 @@ def fault(user, name, member):
         case "stop" if found := objects.get("StatefulSet", own):
             user.say(f"kubectl scale statefulset/{own} --replicas=0")
             objects.replace(found | {"spec": found["spec"] | {"replicas": 0}})
-        case "evict" if pod and kubernetes.may_evict(pod):
+        case "evict" if pod and kubernetes.may_evict(pod) and not kubernetes.is_misinformed():
             with user.world.change(f"a drain that the budget allows evicts {member}"):
                 user.say(f"a drain evicts the pod of {member}")
                 kubernetes.delete(pod)

@@ -127,8 +127,10 @@ class User:
                     yield machine, data
 
     def snapshot(self):
+        """With the state in a Secret, the local folder has only copies."""
+        copies = f"{self.site.state}/" if self.site.variant.in_pods else ()
         return {
-            *folder.fingerprint(self.site.home),
+            *(x for x in folder.fingerprint(self.site.home) if not x[0].startswith(copies)),
             ("the hosts or the cluster", self.world.changes),
         }
 

@@ -58,7 +58,8 @@ def select_cluster(
         refuse_in_pods(running.command_path)
     usual = default_state(path, wanted.name)
     root = Path(state) if state else usual
-    select_file(path, None if root == (default_root() or usual) else root)
+    named = None if root == (default_root() or usual) else root
+    select_file(path, named, names_hosts=wanted.pods is None)
     if state is None:
         refuse_copy(path, wanted, root)
     keep_owner(root)
@@ -68,9 +69,10 @@ def select_cluster(
     return SelectedCluster(path, wanted, root, warnings)
 
 
-def select_file(file: Path, state: Path | None) -> None:
+def select_file(file: Path, state: Path | None, *, names_hosts: bool = True) -> None:
     """Advice names this file from here on, unless every command finds it."""
-    select(Selection("" if file.absolute() == find_default() else str(file), str(state or "")))
+    named = "" if file.absolute() == find_default() else str(file)
+    select(Selection(named, str(state or ""), names_hosts=names_hosts))
 
 
 def is_link_to_cluster(link: Path, wanted: ClusterSpec) -> bool:

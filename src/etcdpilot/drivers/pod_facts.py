@@ -203,6 +203,7 @@ def observation_of(
             is_claim_going=claim is not None and claim.is_going,
             node=pod["spec"].get("nodeName", "") if pod else "",
             is_ready=pod is not None and is_ready(pod),
+            is_node_silent=pod is not None and is_on_silent_node(pod),
             obstacle=refusal or obstacle_of(pod),
             is_outdated=found.is_outdated,
             stranger=found.stranger,

@@ -101,12 +101,21 @@ class Command:
     def placeholders(self) -> tuple[str, ...]:
         return tuple(each.text for each in self.words if isinstance(each, Placeholder))
 
+    def without_host(self) -> Command:
+        """For a cluster whose members get their machine from a scheduler."""
+        if self.verb not in ("member replace", "member add"):
+            return self
+        words = (each for each in self.words if each not in ("--host", Placeholder("HOST")))
+        return replace(self, words=tuple(words))
+
     def selected(self, selection: Selection) -> tuple[Word, ...]:
         """All words. The options that select the cluster come before the command's own."""
         if not self.ours:
             return self.words
         if self.resumes and selection.verb in NOT_FINISHED_BY_APPLY:
             return replace(Command.recorded(selection.verb), again=True).selected(selection)
+        if not selection.names_hosts and (shorter := self.without_host()).words != self.words:
+            return shorter.selected(selection)
         end = next((i for i, each in enumerate(self.words) if ends_options(each)), len(self.words))
         own, rest = self.words[:end], self.words[end:]
         first = next((i for i, each in enumerate(own) if is_option(each)), end)

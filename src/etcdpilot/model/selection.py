@@ -79,6 +79,7 @@ class Selection:
     hosts: str = ""  # with commas
     identity: str = ""
     pods: PodsAsked = PodsAsked()
+    names_hosts: bool = True  # False if Kubernetes chooses the node of a new member
 
     def options_for(self, verb: str, own: tuple[object, ...]) -> list[tuple[str, str]]:
         """What a command with these options of its `own` needs besides them.

@@ -22,6 +22,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.old_logs import OldLogs
 from etcdpilot.model.state.operations import OpenOperation
+from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restoring import (
     DEFAULT_QUOTA,
     Restore,
@@ -211,14 +212,19 @@ async def plan(context: ClusterContext, restore: Restore) -> Plan:
     if identity is None:
         recorded = replace(recorded, token="", cluster_id="", member_ids=())
     recorded = looking.with_provided(context, recorded)
-    found = restore_plan(await looking.look(context, recorded), restore)
+    found = restore_plan(await look(context, recorded), restore)
     if any(isinstance(each.step, PrepareData) for each in found.steps):
         await require_unchanged(restore.source)
     return found
 
 
 async def look_at_cluster(context: ClusterContext) -> PlanningInput:
-    return await looking.look(context, remember(context.state, context.identity))
+    return await look(context, remember(context.state, context.identity))
+
+
+async def look(context: ClusterContext, recorded: RecordedState) -> PlanningInput:
+    inputs = await looking.look(context, recorded)
+    return replace(inputs, observed=inputs.observed.without_silent_nodes())
 
 
 async def has_quorum(context: ClusterContext) -> bool:

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.managers import Manager
 
@@ -51,13 +50,7 @@ class Scheduler(Manager):
     """Kubernetes chooses the node of a member, so no command names a host."""
 
     def corrected(self, advice: Advice) -> Advice:
-        def without_host(command: Command) -> Command:
-            if command.verb not in ("member replace", "member add"):
-                return command
-            words = (each for each in command.words if each not in ("--host", Placeholder("HOST")))
-            return replace(command, words=tuple(words))
-
-        return Remedy(advice).replacing(without_host)
+        return Remedy(advice).replacing(Command.without_host)
 
 
 @dataclass(frozen=True, slots=True)

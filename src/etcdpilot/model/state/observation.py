@@ -272,3 +272,12 @@ class Observation:
     @property
     def unreachable(self) -> dict[str, str]:
         return {name: host.why for name, host in self.hosts if isinstance(host, Unknown)}
+
+    def without_silent_nodes(self) -> Observation:
+        """A member on such a node can be replaced, but neither stopped nor copied."""
+        silent = {
+            name: Unknown(f"The node {host.pod.node} of {name} does not report to Kubernetes.")
+            for name, host in self.reachable.items()
+            if host.pod is not None and host.pod.is_node_silent
+        }
+        return replace(self, hosts=tuple((name, silent.get(name, x)) for name, x in self.hosts))

@@ -15,6 +15,7 @@ class MemberPod:
     storage_class: str = ""
     is_claim_going: bool = False  # it or its volume was deleted
     node: str = ""
+    is_node_silent: bool = False  # only for a member that leaves: others are not observed then
     is_ready: bool = False  # its probe has just read from the cluster
     obstacle: str = ""  # what keeps Kubernetes from starting etcd, without a full stop
     is_outdated: bool = False  # its pod was made from other settings or CAs than the stored ones

@@ -99,6 +99,11 @@ class Kubernetes:
                 return False
         return True
 
+    def is_misinformed(self):
+        """For a while after its node has died, a pod is still ready, and counts for the budget."""
+        ready = filter(is_ready, self.objects.all("Pod"))
+        return any(not self.sandbox_of(pod).node.is_on for pod in ready)
+
     def look_after(self, pod):
         sandbox, owner = self.sandbox_of(pod), owner_of(pod)
         owners = {x["metadata"]["uid"]: x for x in self.objects.all("StatefulSet")}
