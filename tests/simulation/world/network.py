@@ -117,7 +117,9 @@ class Socket:
             return b""
         if request.startswith(b"GET /metrics"):
             quota = self.listener.process.options.get("quota-backend-bytes", DEFAULT_QUOTA)
-            return f"HTTP/1.0 200 OK\r\n\r\netcd_server_quota_backend_bytes {quota}\n".encode()
+            has_leader = int(self.listener.process.leader is not None)
+            page = f"etcd_server_quota_backend_bytes {quota}\netcd_server_has_leader {has_leader}\n"
+            return f"HTTP/1.0 200 OK\r\n\r\n{page}".encode()
         if request.startswith(b"GET /version"):
             process = self.listener.process
             cluster = "{}.{}.0".format(*process.store.line) if process.data else "not_decided"
