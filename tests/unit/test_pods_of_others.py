@@ -176,9 +176,8 @@ def test_advice_changes_the_workload_in_the_context_of_the_user():
 
 
 def test_with_a_cluster_file_the_advice_changes_that():
-    assert commands(failing(KILLED, managed=True, shown_manager=None)) == ["etcdpilot apply"]
-    replacing = commands(failing(CRASHED, managed=True, shown_manager=None))
-    assert replacing == ["etcdpilot member replace m2"]
+    assert commands(in_pods(KILLED, managed=True, shown_manager=None)) == ["etcdpilot apply"]
+    assert diagnose(in_pods(CRASHED, managed=True, shown_manager=None)) == ()
 
 
 def test_no_volume_is_given_up_without_a_quorum():

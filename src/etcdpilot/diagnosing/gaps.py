@@ -46,7 +46,7 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
 
 
 def place_gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
-    if evidence.pods is not None:
+    if evidence.pods is not None and not evidence.managed:
         from etcdpilot.diagnosing.pod_faults import pod_gaps
 
         yield from pod_gaps(evidence.pods)

@@ -27,13 +27,12 @@ FROM_HERE, NOT_A_MEMBER = "CLU-018", "CLU-023"
 def with_pod_faults(
     found: list[Finding], evidence: ClusterEvidence, pods: PodsEvidence
 ) -> list[Finding]:
-    """The causes come first. Their consequences follow, and point to them."""
-    desired = evidence.desired
-    explained = {each.asked.name for each in evidence.starts if isinstance(each.log, Known)}
-    explained |= {name for name, _ in desired.lost} if desired else set()
-    is_expected = desired is not None and (desired.is_changing or bool(desired.restoring))
-    advisers = [PodAdviser(x, pods, evidence) for x in pods.pods if x.member not in explained]
-    faults = [(x, fault) for x in advisers if not is_expected and (fault := x.fault())]
+    """The causes come first. Their consequences follow, and point to them. With a cluster file,
+    the driver has explained the members that are down, but not that memory was short."""
+    advisers = [PodAdviser(each, pods, evidence) for each in pods.pods]
+    faults = [(each, fault) for each in advisers if (fault := each.fault())]
+    if evidence.managed:
+        return [*found, *(fault for _, fault in faults if fault.rule == "POD-005")]
     causes = {fault.where: fault for x, fault in faults if not x.works}
     rest = (
         following(each, causes, has_fault=False) if causes and each.rule not in OF_CLUSTER else each
@@ -70,7 +69,7 @@ def pod_gaps(pods: PodsEvidence) -> Iterator[str]:
 
 
 class PodAdviser:
-    """With a cluster file, the advice changes the file. Otherwise it changes the workload."""
+    """The finding about one pod, with advice that changes its workload."""
 
     def __init__(self, pod: PodReport, pods: PodsEvidence, evidence: ClusterEvidence) -> None:
         self.pod, self.pods, self.evidence = pod, pods, evidence
@@ -150,14 +149,12 @@ class PodAdviser:
             return (
                 "Keep its volume: it may have the newest data. First bring the other members back."
             )
-        if crash and crash.todo and self.evidence.managed:
-            return crash.todo
-        place = "" if self.evidence.managed else self.evidence.manager.options_place
+        place = self.evidence.manager.options_place
         return Remedy("Keep its volume, and correct what its log names:", log, place)
 
     def replacement(self, introduction: str) -> Remedy:
         command = Command("member replace {}", self.name)
-        if self.evidence.managed or self.evidence.manager.steps_for(command):
+        if self.evidence.manager.steps_for(command):
             return Remedy(introduction, command)
         is_listed = self.member is not None and self.member.entry is not None
         return Remedy(
@@ -188,7 +185,6 @@ class PodAdviser:
         return Remedy(
             "Correct what this names. Kubernetes tries again by itself. For the details:",
             self.kubectl.plus("describe {}", subject),
-            "To write its objects again: " + Command("apply") if self.evidence.managed else None,
         )
 
     @property
@@ -203,9 +199,6 @@ class PodAdviser:
 
     @property
     def another_image(self) -> Remedy:
-        if self.evidence.managed:
-            keys = "Correct `image` or `pull-secrets` below `hosts.kubernetes` in the cluster file. Then:"
-            return Remedy(keys, Command("apply"))
         pod = self.pod
         running = {x.image for x in self.pods.pods if x.condition is PodCondition.RUNNING}
         moved = pod.image.replace("bitnami/etcd", "bitnamilegacy/etcd")

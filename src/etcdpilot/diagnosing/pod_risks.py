@@ -19,8 +19,12 @@ SETTLING_SECONDS = 30
 
 
 def pod_risks(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
+    """With a cluster file, etcdpilot has made the pods and their budget itself."""
+    of_others = (
+        () if evidence.managed else (short_lived_data, leaving_hook, liveness_probe, no_budget)
+    )
     if pods.pods:
-        for rule in (short_lived_data, leaving_hook, liveness_probe, one_node, no_budget):
+        for rule in (*of_others, one_node):
             yield from rule(evidence, pods)
 
 
@@ -100,9 +104,7 @@ def liveness_probe(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Fi
         f"etcd has a liveness probe ({quoted(probes[0].asks)})."
         + (f" It has failed for {names(killed)}, which restarted." if killed else ""),
         why,
-        Command("apply") + " removes it."
-        if evidence.managed
-        else patching(pods, "Remove it.", livenessProbe=None),
+        patching(pods, "Remove it.", livenessProbe=None),
     )
 
 
@@ -121,7 +123,7 @@ def one_node(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]
                 Remedy(
                     "With enough nodes, set `hosts.kubernetes.one-per-node: true` in the cluster file. Then move "
                     "each member that shares a node:",
-                    Command("member replace {}", together[-1].member),
+                    Command("member replace {} --allow-reduced-redundancy", together[-1].member),
                 )
                 if evidence.managed
                 else "Give the pods a required podAntiAffinity with the topologyKey kubernetes.io/hostname "
@@ -154,5 +156,5 @@ def no_budget(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding
         CLUSTER,
         what,
         "Drains of nodes, as in an upgrade of Kubernetes, can stop so many members that the quorum is lost.",
-        Remedy("Let it keep the quorum:", Command("apply") if evidence.managed else remedy),
+        Remedy("Let it keep the quorum:", remedy),
     )

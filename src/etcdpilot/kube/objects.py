@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
 from etcdpilot.kube.interface import KubeObject
-
-QUANTITY = re.compile(r"(\d+(?:\.\d+)?)(?:([KMGT])i|([kMGT]))?")
 
 
 def part(document: Any, *path: str) -> KubeObject:
@@ -52,15 +49,6 @@ def selects(selector: KubeObject, labels: Mapping[str, str]) -> bool:
 
     has_labels = part(selector, "matchLabels").items() <= labels.items()
     return has_labels and all(map(holds, items(selector, "matchExpressions")))
-
-
-def bytes_in(quantity: object) -> int:
-    """0 for anything but a usual amount of memory or storage."""
-    found = QUANTITY.fullmatch(str(quantity))
-    if found is None:
-        return 0
-    power = " KMGT".index((found[2] or found[3] or " ").upper())
-    return int(float(found[1]) * (1024 if found[2] else 1000) ** power)
 
 
 def time_in(text: str | None) -> datetime | None:

@@ -60,6 +60,9 @@ def hosts_of(pods: Sequence[PodSettings]) -> dict[str, str]:
         | {dns_name(pod), part(pod.pod, "status").get("podIP", "")}
         for pod in pods
     }
+    for pod in pods:
+        if "advertise-client-urls" not in pod.options:  # else this machine would get the password
+            own[pod.name].add("localhost")
     times = Counter(host for hosts in own.values() for host in hosts)
     return {x: name for name, hosts in own.items() for x in hosts if x and times[x] == 1}
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import BUDGET, EVENT, POD, KubeApi, KubeObject
-from etcdpilot.kube.objects import bytes_in, items, name_of, owner_of, part, selects, time_in
+from etcdpilot.kube.objects import items, name_of, owner_of, part, selector_text, selects, time_in
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.pods import (
     ContainerEnd,
@@ -22,7 +22,9 @@ from etcdpilot.model.reports.pods import (
 )
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.pod_manager import Kubectl
+from etcdpilot.model.spec.pods import MEMBER_LABEL, PodsSpec, amount
 from etcdpilot.observing.pod_groups import etcd_container, with_etcd, workload_of
+from etcdpilot.rendering.pods import voters_of
 
 NO_IMAGE = {"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"}
 BLOCKED = {"CreateContainerConfigError", "CreateContainerError", "RunContainerError"}
@@ -32,15 +34,15 @@ WITHOUT_QUORUM = re.compile(r"^/(livez|metrics|version)|serializable=true")
 LOG_LINES, LOG_SECONDS, SHOWN = 400, 10.0, 400
 
 
-async def look_at_pods(
-    api: KubeApi, kubectl: Kubectl, labels: str, *, member_label: str
-) -> PodsEvidence:
-    """Of the pods with these labels. What cannot be read is named, and never raised."""
+async def look_at_pods(api: KubeApi, cluster: str, place: PodsSpec) -> PodsEvidence:
+    """Of the voters of a cluster file. What cannot be read is named, and never raised."""
+    kubectl = Kubectl(place.namespace, place.context, place.kubeconfig)
+    labels = selector_text({"matchLabels": voters_of(cluster)})
     try:
         pods = with_etcd(await api.list(POD, kubectl.namespace, labels=labels))
     except KubeFailed as error:
         return PodsEvidence(kubectl, labels, unread=(f"the pods: {reason_of(error)}",))
-    members = {name_of(x): part(x, "metadata", "labels").get(member_label, "") for x in pods}
+    members = {name_of(x): part(x, "metadata", "labels").get(MEMBER_LABEL, "") for x in pods}
     return await evidence_of(api, kubectl, labels, pods, members)
 
 
@@ -116,11 +118,18 @@ def report_of(pod: KubeObject, member: str, warnings: Sequence[KubeObject]) -> P
         ContainerEnd(ended["exitCode"], ended.get("reason", ""), time_in(ended.get("finishedAt")))
         if ended
         else None,
-        bytes_in(part(container, "resources", "limits").get("memory")),
+        bytes_in(str(part(container, "resources", "limits").get("memory"))),
         liveness=liveness_of(part(container, "livenessProbe"), own),
         has_readiness=bool(container.get("readinessProbe")),
         leaves_on_stop=bool(LEAVES.search(str(part(container, "lifecycle", "preStop")))),
     )
+
+
+def bytes_in(quantity: str) -> int:
+    try:
+        return int(amount(quantity))
+    except ValueError:
+        return 0
 
 
 def missing(pod: KubeObject, warnings: Sequence[KubeObject]) -> tuple[PodCondition, str]:

@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import MemberStatus
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+    from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec, Roster
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.observation import HostObservation, Observation
@@ -230,6 +231,7 @@ async def diagnose_cluster(
     looking = asyncio.ensure_future(
         look_at_hosts(context.wanted, asked, context.hosts, HOST_SECONDS)
     )
+    pods = asyncio.ensure_future(pods_of_members(context.wanted))
     of_kubeadm = asyncio.ensure_future(findings_about_kubeadm(context.wanted, known))
     evidence, (certificates, unseen), old_hosts, elsewhere, hosts = await asyncio.gather(
         ask_members(
@@ -262,9 +264,19 @@ async def diagnose_cluster(
         returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
         certificates_at=known.certificates_at if known else evidence.now,
         unseen_certificates=unseen,
+        pods=await pods,
     )
     evidence = await with_managed_starts(evidence, context, earlier)
     return diagnosis_of(await look_deeper(evidence, context.connection) if deep else evidence)
+
+
+async def pods_of_members(wanted: ClusterSpec) -> PodsEvidence | None:
+    if wanted.pods is None:
+        return None
+    from etcdpilot.hosts.cluster_hosts import kube_of
+    from etcdpilot.observing.pod_reports import look_at_pods
+
+    return await look_at_pods(kube_of(wanted.pods), wanted.name, wanted.pods)
 
 
 async def findings_about_kubeadm(
