@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
+from etcdpilot.etcd.dialing import opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.libs.identifiers import as_hex
@@ -19,6 +20,7 @@ from etcdpilot.model.member_refs import earlier, retired
 from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, LoginRefused
+from etcdpilot.model.state.old_chart import OLD
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.returned import BEFORE, OfFormerCluster
 from etcdpilot.model.state.standing import DoesNotRead, Inquiry, Port, Signs, Standing
@@ -57,6 +59,9 @@ async def ask(connection: ClusterConnection, patience: float = ANSWER_SECONDS) -
     if connection.user:
         # All calls wait for one login, which takes all its time if a member uses the other scheme.
         await redetect_schemes(connection, connection.maybe_plain & listening, CONNECT_SECONDS)
+        # The same if it first tries missing pods, because a forward is slow to fail.
+        if opening_seconds() and not connection.accepted_password:
+            connection.prefer(max(listening))
     await redetect_schemes(connection, connection.changed_scheme & listening, within)
     observed = await ask_all(connection, listening, within)
     if patience >= DECIDING_SECONDS or connection.without_quorum:
@@ -426,6 +431,10 @@ def first_inquiry(
 ) -> Inquiry:
     """What the answers and the hosts say, without further questions."""
     processes = {name: host.value.runs for name, host in hosts if isinstance(host, Known)}
+    # The pods of a chart that is being taken over are not among the hosts that were observed.
+    for each in roster.former:
+        if each.name.startswith(OLD) and each.client_urls[0].rpartition(":")[0].endswith(".svc"):
+            processes.pop(each.name, None)
     # Of a member that has started since the cluster was found, there is no address to ask at yet.
     late = {each.name for each in roster.entries if not each.client_urls}
     entries = {

@@ -79,7 +79,8 @@ def test_the_move_is_finished_although_each_run_is_killed(namespace: Namespace) 
         laptop.run_and_kill("after:5", *command)
         for run in range(40):
             done = laptop.run_and_kill("after:1+2.3" if run % 2 else "before:2", *command)
-            if done.returncode >= 0:
+            assert done.returncode <= 0, done.stdout + done.stderr
+            if done.returncode == 0:
                 break
         assert run > 5
         laptop.run(*command, timeout=700)
