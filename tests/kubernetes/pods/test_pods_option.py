@@ -108,7 +108,7 @@ async def main(namespace):
     for text in ("before", "after"):
         for _ in range(30):
             try:
-                await client.put("a", text)
+                await client.kv.put("a", text)
                 print(text)
                 break
             except ClusterFailed:
