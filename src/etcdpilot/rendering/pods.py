@@ -84,7 +84,6 @@ def labels_of(cluster: str, member: str = "") -> dict[str, str]:
     own = members_of(cluster) | {MEMBER_LABEL: plain_name(member)} if member else {}
     return {
         "app.kubernetes.io/name": "etcd",
-        "app.kubernetes.io/instance": cluster,
         "app.kubernetes.io/managed-by": "etcdpilot",
         CLUSTER_LABEL: cluster,
     } | own
