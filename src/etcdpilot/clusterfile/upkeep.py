@@ -38,7 +38,8 @@ class UpkeepSection(Section):
     automatic: list[ActionWord] | None = optional(
         "certificates: renew them. defragment: return free space to the disks. nospace: make a full database writable again. "
         "learners: remove those that never started. replace: if the host of a member is gone, a new member on a spare "
-        "host takes its place. Default: certificates and defragment."
+        "host takes its place; in Kubernetes, a member that has lost its volume gets a new one. "
+        "Default: certificates and defragment."
     )
     windows: list[Annotated[str, AfterValidator(time_window)]] | None = optional(
         "When changes may begin, in the time of this machine, such as Mon-Fri 01:00-05:00. Certificates are renewed at "

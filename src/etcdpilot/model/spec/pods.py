@@ -76,6 +76,7 @@ class PodsSpec:
     annotations: Pairs = ()
     run_as: int | None = NOBODY  # None: Kubernetes assigns a user, as OpenShift does
     cluster_domain: str = "cluster.local"
+    resource: str = ""  # UID and generation of the EtcdCluster that the file was made from
 
     @property
     def manager(self) -> Manager:

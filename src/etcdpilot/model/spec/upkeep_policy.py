@@ -17,6 +17,7 @@ WINDOW = re.compile(r"(?:(\w{3})(?:-(\w{3}))? )?([0-9]{2}):([0-9]{2})-([0-9]{2})
 A_DAY = 24 * 60
 HISTORY_KEPT = timedelta(days=7)  # a problem that comes back later is a new one
 TRIES = 3  # of a repair that is not completed
+NEW_VOLUME = "a new volume"  # takes the place of a spare host, for a member in a pod
 
 
 class Action(Enum):
@@ -118,6 +119,8 @@ class AutomaticChange:
         match self.action:
             case Action.LEARNERS:
                 return f"{self.member} was added, but has not started"
+            case Action.REPLACE if self.host == NEW_VOLUME:
+                return f"{self.member} has lost its volume, or its node"
             case Action.REPLACE:
                 return f"{self.member} does not answer, and its host cannot be reached"
             case Action.CERTIFICATES:

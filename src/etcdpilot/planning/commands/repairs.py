@@ -1,5 +1,5 @@
 """Decides what the automatic maintenance repairs: full databases, learners that never started, and
-members whose hosts are gone."""
+members whose hosts or volumes are gone."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from etcdpilot.model.member_refs import retired
 from etcdpilot.model.plans.plans import Plan, PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import (
+    NEW_VOLUME,
     Action,
     AutomaticChange,
     ChangeHistory,
@@ -23,6 +24,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.converge.members import clear
 
@@ -34,6 +36,8 @@ def find_problems(inputs: PlanningInput) -> Iterator[AutomaticChange]:
     wanted, membership = inputs.wanted, inputs.observed.membership
     if any(alarm.type is AlarmType.NOSPACE for alarm in inputs.observed.etcd.alarms):
         yield AutomaticChange(Action.NOSPACE)
+    spare = "" if wanted.pods is None else NEW_VOLUME
+    without_data = lost_data(inputs) if spare and membership.quorum.holds else {}
     for name, entry in sorted(inputs.entries.items()):
         state, member_id = membership.state_of(name), as_hex(entry.id)
         replaces = name in wanted.names and wanted.member(name).retire
@@ -43,9 +47,9 @@ def find_problems(inputs: PlanningInput) -> Iterator[AutomaticChange]:
             state is MemberState.DOWN
             and membership.standing_of(name).is_gone
             and name in wanted.names
-            and name in inputs.observed.unreachable
+            and (name in inputs.observed.unreachable or name in without_data)
         ):
-            yield AutomaticChange(Action.REPLACE, name, member_id)
+            yield AutomaticChange(Action.REPLACE, name, member_id, spare)
 
 
 def interrupted_replacement(wanted: ClusterSpec, history: ChangeHistory) -> AutomaticChange | None:
@@ -55,7 +59,7 @@ def interrupted_replacement(wanted: ClusterSpec, history: ChangeHistory) -> Auto
         if change.action is not Action.REPLACE or change.member not in wanted.names:
             continue
         member = wanted.member(change.member)
-        if (member.host, member.retire) == (change.host, change.member_id):
+        if change.host in (member.host, NEW_VOLUME) and member.retire == change.member_id:
             return None if made.ended else change
     return None
 
@@ -68,7 +72,7 @@ def changes_to_make(
     if unfinished:
         yield unfinished, ""
     for problem in history.problems:
-        if problem.change.action is Action.REPLACE and not policy.spares:
+        if problem.change.action is Action.REPLACE and not (policy.spares or problem.change.host):
             continue  # `doctor` says what to do about a dead member
         yield problem.change, reason_to_look_again(problem, policy, now)
 
@@ -78,7 +82,8 @@ def reason_to_look_again(problem: LastingProblem, policy: UpkeepPolicy, now: dat
     if problem.change.action is Action.NOSPACE:
         return ""
     replaces = problem.change.action is Action.REPLACE
-    repair = "replace it with a new member on a spare host" if replaces else "remove it"
+    place = problem.change.host or "a spare host"
+    repair = f"replace it with a new member on {place}" if replaces else "remove it"
     if problem.change.action not in policy.automatic:
         repair = f"propose to {repair}"
     minutes = int((policy.repair_after - (now - problem.since)).total_seconds() // 60) + 1

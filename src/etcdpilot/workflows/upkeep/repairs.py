@@ -17,6 +17,7 @@ from etcdpilot.planning.commands.repairs import (
 )
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals
 from etcdpilot.workflows import looking
+from etcdpilot.workflows.opening import with_retired
 from etcdpilot.workflows.upkeep.unattended import (
     MaintainedCluster,
     Postponed,
@@ -31,7 +32,10 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
     history = await look_for_problems(cluster)
     done, waiting, troubles = [], [], []
     used: set[str] = set()  # spare hosts that this run gives to members
-    for change, reason in changes_to_make(cluster.wanted, cluster.policy, history, cluster.now()):
+    wanted = cluster.wanted
+    if not wanted.abilities.retires_in_file:
+        wanted = with_retired(wanted, cluster.state)
+    for change, reason in changes_to_make(wanted, cluster.policy, history, cluster.now()):
         if reason:
             waiting.append(reason)
             continue

@@ -13,7 +13,13 @@ from etcdpilot.clusterfile import edit as edit_file
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, mention
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, MadeChange, UpkeepPolicy
+from etcdpilot.model.spec.upkeep_policy import (
+    NEW_VOLUME,
+    Action,
+    AutomaticChange,
+    MadeChange,
+    UpkeepPolicy,
+)
 from etcdpilot.model.steps.space_steps import CompactHistory
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import remember_identity
@@ -31,6 +37,8 @@ from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
 from etcdpilot.workflows import looking, operations
 from etcdpilot.workflows.execute import Change, CurrentFile, Goal, Origin
 from etcdpilot.workflows.machines import note_second_replacement
+from etcdpilot.workflows.members import assume_replacement
+from etcdpilot.workflows.opening import with_retired
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
@@ -214,6 +222,10 @@ def replace_dead_member(change: AutomaticChange) -> Change:
         nonlocal is_written
         if name not in file.wanted.names:
             raise Postponed(f"{name} is not in the cluster file any more.")
+        if host == NEW_VOLUME:
+            is_written = bool(with_retired(file.wanted, file.state).member(name).retire)
+            assume_replacement(name, change.member_id, file)
+            return file.text
         now = file.wanted.member(name)
         if now.host == host:
             is_written = True  # by an interrupted run
@@ -230,7 +242,7 @@ def replace_dead_member(change: AutomaticChange) -> Change:
         is_written = True  # before the next plan of this run
         if own := next((each for each in found.refusals if name in each.members), None):
             raise SpareUnusable(name, own.what, why=own.why, remedy=own.remedy)
-        if not found.refusals and name in unfinished(context.wanted, found):
+        if host != NEW_VOLUME and not found.refusals and name in unfinished(context.wanted, found):
             raise SpareUnusable(
                 name,
                 f"The spare host {host} for {name} cannot be reached.",
@@ -239,6 +251,8 @@ def replace_dead_member(change: AutomaticChange) -> Change:
                     Command("member replace {} --host HOST", name),
                 ),
             )
+        if context.wanted.pods is not None and context.wanted.pods.resource:
+            return found  # its operator would make the other changes anyway, but cannot before this
         return replace(found, refusals=(*found.refusals, *other_changes(found, name)))
 
     return Change("apply", plan=plan, edit=edit)
