@@ -35,7 +35,7 @@ def check_certificates(file: schema.ClusterFile, document: Document, report: Rep
     tls = file.tls
     if tls is None or document["tls"]["mode"] == "off":
         return
-    kind = tls.certificates or ("given" if tls.given else "own")
+    kind = tls.certificates or ("given" if tls.given or tls.secrets else "own")
     for path, what in conflicting_settings(tls, kind, is_adopted=file.adopted is not None):
         report.error(path, what)
     for key in WITHOUT_EFFECT.get(kind, ()):
@@ -52,12 +52,17 @@ def check_certificates(file: schema.ClusterFile, document: Document, report: Rep
         )
     if tls.given:
         check_given(tls.given, document, report)
+    elif tls.secrets and not tls.secrets.peer and not document["tls"]["subject"]["common_name"]:
+        problem = "with a single CA, every client certificate is accepted on the peer ports"
+        report.warn((*TLS, "secrets"), f"{problem}; add peer, from another issuer")
 
 
 def conflicting_settings(
     tls: schema.TlsSection, kind: str, *, is_adopted: bool
 ) -> Iterator[tuple[Path, str]]:
-    if kind == "given" and not tls.given:
+    if tls.secrets and (tls.given or kind != "given"):
+        yield (*TLS, "secrets"), "is a source of certificates; remove given: and certificates:"
+    if kind == "given" and not (tls.given or tls.secrets):
         yield (
             (*TLS, "given"),
             "is missing; write the paths of the files, such as server-cert: pki/{name}.crt",

@@ -97,7 +97,8 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> Document:
     schedule = backup.schedule or "daily"
     return {
         "store": backup.store or "",
-        "options": store_options(backup, folder),
+        "options": store_options(backup, folder)
+        | ({"secret": backup.secret} if backup.secret else {}),
         "copy": second and {"store": second.store, "options": store_options(second, folder)},
         "encrypt_to": backup.encrypt_to or [],
         "signed_by": backup.signed_by or [],

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import asdict
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.client_secrets import give_secrets
@@ -13,6 +14,7 @@ from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.codec import encode
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.given import SECRET_COPIES, secret_files
 from etcdpilot.model.spec.pods import (
     CLIENT_PORT,
     LONGEST_NAME,
@@ -34,6 +36,10 @@ def use_pods(file: schema.ClusterFile, document: Document, folder: str) -> None:
     pods = pods_spec(section or PodsSection(namespace="default"), folder)
     document["pods"] = encode(pods, tagged=False)
     give_secrets(file.consumers or (), document, pods)
+    if file.tls and (named := file.tls.secrets):
+        copies = f"{folder}/.etcdpilot/{SECRET_COPIES}/{file.name}"
+        names = (named.server, named.peer or named.server, named.operator)
+        document["tls"]["given"] = asdict(secret_files(copies, *names, file.members[0].name))
     scheme = "https" if document["tls"]["mode"] == "mutual" else "http"
     for member in document["members"]:
         host = member["host"] = pods.member_host(file.name, member["name"])
@@ -43,8 +49,8 @@ def use_pods(file: schema.ClusterFile, document: Document, folder: str) -> None:
             member[f"listen_{side}_urls"] = [f"{scheme}://0.0.0.0:{port}"]
             member[f"advertise_{side}_urls"] = [f"{scheme}://{host}:{port}"]
         if not document["tls"]["given"]:  # others decide on the names in theirs
-            names = (f"{host}.{pods.cluster_domain}", *pods.client_names(file.name))
-            member["extra_names"] = [*member["extra_names"], *names]
+            own = (f"{host}.{pods.cluster_domain}", *pods.client_names(file.name))
+            member["extra_names"] = [*member["extra_names"], *own]
 
 
 def pod_options(document: Document, version: Version | None, given: dict[str, str]) -> Document:
@@ -64,7 +70,12 @@ def check_pods(file: schema.ClusterFile, document: Document, report: Report) -> 
     if document["kind"] != "kubernetes":
         if section is not None:
             report.error(("hosts", "kubernetes"), "needs `kind: kubernetes`; add it")
+        for name, key in ("tls", "secrets"), ("backup", "secret"):
+            if getattr(getattr(file, name), key, None):
+                report.error((name, key), "needs `hosts.kind: kubernetes`; name files instead")
         return
+    if file.backup and file.backup.secret and not (file.backup.store or "").startswith("s3://"):
+        report.error(("backup", "secret"), "can only be used with a store such as s3://bucket")
     if section is None:
         report.error(("hosts", "kubernetes"), "is missing; write kubernetes: {namespace: NAME}")
     for path in keys_of_hosts(file):

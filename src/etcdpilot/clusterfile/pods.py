@@ -180,6 +180,30 @@ class PodsSection(Section):
     cluster_domain: Host | None = optional(
         "DNS domain of Kubernetes, for the names in certificates.", "cluster.local"
     )
+    resource: ObjectName | None = optional(
+        "Only in the file that etcdpilot makes from an EtcdCluster: its UID and generation."
+    )
+
+
+def secret_template(text: str) -> str:
+    object_name(text.replace("{name}", "name"))
+    return text
+
+
+class SecretsSection(Section):
+    """Secrets in the namespace of the cluster with tls.crt, tls.key and ca.crt, as cert-manager
+    writes them. {name} stands for the name of each member. Only with `kind: kubernetes`."""
+
+    server: Annotated[str, AfterValidator(secret_template)] = Field(
+        description="Of the server certificate, such as prod-{name}-server."
+    )
+    peer: Annotated[str, AfterValidator(secret_template)] | None = optional(
+        "Of the peer certificate. Default: `server`."
+    )
+    operator: ObjectName = Field(
+        description="Of a client certificate for etcdpilot itself, with the common name root. Its ca.crt is the CA of "
+        "all servers and clients."
+    )
 
 
 def pods_spec(section: PodsSection, folder: str) -> PodsSpec:
@@ -206,6 +230,7 @@ def pods_spec(section: PodsSection, folder: str) -> PodsSpec:
         annotations=tuple(sorted((section.annotations or {}).items())),
         run_as=None if section.run_as == "auto" else int(section.run_as or NOBODY),
         cluster_domain=section.cluster_domain or usual.cluster_domain,
+        resource=section.resource or "",
     )
 
 

@@ -20,7 +20,7 @@ from etcdpilot.clusterfile.backup_stores import (
     as_copy,
 )
 from etcdpilot.clusterfile.consumers import ConsumerSection
-from etcdpilot.clusterfile.pods import PodsSection
+from etcdpilot.clusterfile.pods import ObjectName, PodsSection, SecretsSection
 from etcdpilot.clusterfile.sections import (
     ArchivePath,
     CertificateFile,
@@ -287,6 +287,7 @@ class TlsSection(Section):
         "false: clients need no certificate; only for a cluster that was adopted.", True
     )
     given: GivenSection | None = None
+    secrets: SecretsSection | None = None
     signer: SignerSection | None = None
     authority_passphrase: Flag | None = optional(
         "Encrypt the CA keys. etcdpilot asks for the passphrase when it uses a CA key.", False
@@ -404,6 +405,10 @@ class StreamSection(Section):
 class BackupSection(StoreSection):
     """Where backups go, how often they are taken, and which ones stay."""
 
+    secret: ObjectName | None = optional(
+        "In Kubernetes: Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3, and perhaps AWS_SESSION_TOKEN "
+        "and ca.crt."
+    )
     second: Annotated[CopySection, BeforeValidator(as_copy)] | None = Field(None, alias="copy")
     encrypt_to: Recipients | None = optional(
         "Public keys of age or SSH. Backups are then compressed, encrypted for these keys, and signed."

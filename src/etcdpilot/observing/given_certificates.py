@@ -30,6 +30,7 @@ from etcdpilot.model.spec.given import (
     GivenPair,
     Signer,
     SignerObservation,
+    secret_of,
 )
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.security import tls_options
@@ -239,6 +240,13 @@ def authority_findings(given: GivenFiles, texts: Texts, now: datetime) -> Iterat
 
 def unreadable(path: str, why: str) -> Finding:
     what = "cannot be used"
+    if secret := secret_of(path):
+        where = f"{path.rpartition('/')[2]} in the Secret {secret}"
+        remedy = (
+            "Create a Certificate of cert-manager with this secretName, or correct tls.secrets."
+        )
+        what, why = ("is missing", "") if why == MISSING else (what, why)
+        return Finding(NO_FILE, Severity.ERROR, where, what, why, remedy, stops=True)
     if why == MISSING:
         what = "has not been imported" if is_imported(path) else "is missing"
     reason = "" if is_imported(path) else why

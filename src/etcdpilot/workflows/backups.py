@@ -54,7 +54,12 @@ def store_of(wanted: ClusterSpec, root: Path, url: str | None = None) -> Snapsho
     if url is None:
         url = (known[0].store if known else "") or str(root / LOCAL_STORE)
     same = (each.options for each in known if each.store.rstrip("/") == url.rstrip("/"))
-    return open_store(url, dict(next(same, ())), keyring_of(wanted, root))
+    options = dict(next(same, ()))
+    if wanted.pods is not None and (secret := options.pop("secret", "")):
+        from etcdpilot.workflows.named_secrets import store_login
+
+        options |= store_login(wanted.pods, secret, root)
+    return open_store(url, options, keyring_of(wanted, root))
 
 
 def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:

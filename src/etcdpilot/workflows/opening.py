@@ -145,6 +145,10 @@ async def open_through(
         from etcdpilot.state.adopted_login import assume_password
 
         assume_password(state, wanted.adopted.user)
+    if wanted.pods is not None and wanted.tls.issuer.provided_files is not None:
+        from etcdpilot.workflows.named_secrets import copy_certificates
+
+        await copy_certificates(wanted)
     await open_tunnels(hosts)
     connection = open_connection(wanted, state, hosts.tunnels)
     context = ClusterContext(wanted, state, hosts, connection, warnings=warnings, written=written)

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 IMPORTED = "imported"  # the folder of the state directory for certificates from `pki import`
 OPERATOR_PAIR = "operator"  # the client certificate of etcdpilot
+SECRET_COPIES = "secret-copies"  # the folder for Secrets of Kubernetes, as CLUSTER/SECRET/KEY
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +40,28 @@ class GivenFiles:
     def imported(self) -> bool:
         """Whether they come from `pki import`."""
         return self.server_cert.startswith(f"{IMPORTED}/")
+
+
+def secret_files(folder: str, server: str, peer: str, operator: str, first: str) -> GivenFiles:
+    """The paths of copies of Secrets with cert-manager's keys. The CA of the peers is that of the
+    `first` member."""
+    peers_ca = peer.replace("{name}", first) if peer != server else operator
+    return GivenFiles(
+        server_cert=f"{folder}/{server}/tls.crt",
+        server_key=f"{folder}/{server}/tls.key",
+        peer_cert=f"{folder}/{peer}/tls.crt",
+        peer_key=f"{folder}/{peer}/tls.key",
+        client_ca=f"{folder}/{operator}/ca.crt",
+        peer_ca=f"{folder}/{peers_ca}/ca.crt",
+        operator_cert=f"{folder}/{operator}/tls.crt",
+        operator_key=f"{folder}/{operator}/tls.key",
+    )
+
+
+def secret_of(path: str) -> str:
+    """The name of the Secret that this file is copied from, or empty."""
+    parts = path.split("/")
+    return parts[-2] if parts[-4:-3] == [SECRET_COPIES] else ""
 
 
 def requested_files(*, one_pair: bool = False) -> GivenFiles:

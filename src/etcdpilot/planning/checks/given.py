@@ -14,7 +14,7 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import InstalledFile, ProvidedFile
-from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles, GivenPair
+from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles, GivenPair, secret_of
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.certificate_files import client_authority
 
@@ -282,6 +282,8 @@ def issue_again(pair: GivenPair) -> Advice:
 def remedy_for_authority(given: GivenFiles) -> Advice:
     if given.imported:
         return Remedy("Import the authority that signed:", Command("pki import --ca CA.crt"))
+    if secret_of(given.client_ca):
+        return "Correct the Secrets in tls.secrets: each needs the CA that signed it as ca.crt."
     return "Write the path of the authority that signed them into client-ca or peer-ca below tls.given, and run this again."
 
 
