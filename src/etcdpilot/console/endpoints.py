@@ -18,6 +18,7 @@ from etcdpilot.console.selecting import (
     NoClusterFile,
     default_state,
     find_file,
+    resource_of,
     select_cluster,
 )
 from etcdpilot.libs.values import dataclass
@@ -314,6 +315,8 @@ def from_anywhere(chosen: SelectedCluster | ExternalCluster) -> Selection:
         return str(Path(path).absolute()) if path else ""
 
     if isinstance(chosen, SelectedCluster):
+        if resource := resource_of(chosen.wanted):
+            return Selection(resource, names_hosts=False)
         usual = chosen.state == default_state(chosen.file, chosen.wanted.name)
         return Selection(absolute(chosen.file), "" if usual else absolute(chosen.state))
     if chosen.described:

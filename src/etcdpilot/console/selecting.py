@@ -24,6 +24,7 @@ from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.state_places import state_of
 
 LOCAL_FOLDER = Path(".etcdpilot")
+RESOURCE = "etcdcluster/"  # what follows it in -f names an EtcdCluster in Kubernetes
 Callback = Callable[..., Any]
 
 
@@ -36,6 +37,12 @@ def select_cluster(
 ) -> SelectedCluster:
     """Find and read the cluster file. Raises SpecError if there is none, or if there are several to
     choose from. Raises Refused if the command `needs_hosts`, but etcdpilot does not manage them."""
+    if file and file.startswith(RESOURCE) and not Path(file).exists():
+        from etcdpilot.workflows.resources import select_resource
+
+        name, chosen = select_resource(file)
+        select(Selection(name.as_file, names_hosts=False))
+        return chosen
     try:
         path = Path(file) if file else find_file()
     except NoClusterFile as missing:
@@ -45,6 +52,8 @@ def select_cluster(
             name_own_etcd(missing, get_current_context().command_path)
         raise
     wanted, warnings = read(path)
+    if resource := resource_of(wanted):  # its spec may have changed since
+        return select_cluster(resource, None)
     if path.is_symlink() and is_link_to_cluster(path, wanted):
         path = path.resolve()
         wanted, warnings = read(path)
@@ -67,6 +76,15 @@ def select_cluster(
     if unread(wanted):
         wanted = with_addresses(wanted, records.read(ADDRESSES))
     return SelectedCluster(path, wanted, root, warnings)
+
+
+def resource_of(wanted: ClusterSpec) -> str:
+    """The value of -f for the EtcdCluster that this file was made from, or empty."""
+    if wanted.pods is None or not wanted.pods.resource:
+        return ""
+    from etcdpilot.model.spec.resources import ResourceName
+
+    return ResourceName(wanted.pods.namespace, wanted.name, wanted.pods.context).as_file
 
 
 def select_file(file: Path, state: Path | None, *, names_hosts: bool = True) -> None:

@@ -248,6 +248,10 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
                 pass
         text = await change.edit(CurrentFile(path, before, wanted, state))
         wanted, warnings = cluster_file.interpret(text, path)
+    if wanted.pods is not None:
+        from etcdpilot.workflows.resources import require_consent_of_resource
+
+        await require_consent_of_resource(wanted, change.command, edits=text != before)
     if change.origin is Origin.FIRST_RELEASE:
         wanted = first_release.as_it_read(wanted)
     return EditedFile(path, before, text, wanted, warnings, wanted_before)

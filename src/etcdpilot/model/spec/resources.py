@@ -1,0 +1,43 @@
+"""The names of the resource `EtcdCluster`, and of the annotations by which people steer its
+operator."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command
+from etcdpilot.model.spec.pods import GROUP
+
+VERSION = "v1alpha1"
+MOST_MEMBERS = 9
+
+PAUSED = f"{GROUP}/paused"  # "true": the operator only looks
+REQUEST = f"{GROUP}/request"  # such as "restore latest": the operator makes its plan
+APPROVE = f"{GROUP}/approve"  # the digest of that plan
+
+
+@dataclass(frozen=True, slots=True)
+class ResourceName:
+    """`context`: of the kubeconfig, if it is not the current one."""
+
+    namespace: str
+    name: str
+    context: str = ""
+
+    @property
+    def key(self) -> str:
+        return f"{self.namespace}/{self.name}"
+
+    @property
+    def as_file(self) -> str:
+        """The value of -f that selects it."""
+        return f"etcdcluster/{self.key}" + (f"@{self.context}" if self.context else "")
+
+    def kubectl(self, verb: str, *words: str) -> Command:
+        command = Command.shell("kubectl {} -n {} etcdcluster {}", verb, self.namespace, self.name)
+        return command.option("--context", self.context).plus("{}", words)
+
+    def annotate(self, name: str, value: str | None) -> Command:
+        """None removes the annotation."""
+        if value is None:
+            return self.kubectl("annotate", f"{name}-")
+        return self.kubectl("annotate", "--overwrite", f"{name}={value}")
