@@ -5,7 +5,7 @@ BIN    := $(VENV)/bin
 STAMP  := $(VENV)/.installed
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-unit test-all test-latest lab docs release check format lock proto bench faults clean
+.PHONY: help up down test test-unit test-all test-latest lab docs release image check format lock proto bench faults clean
 
 help:                   ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | while IFS="$$(printf '\t')" read -r name text; do \
@@ -125,6 +125,12 @@ release: $(STAMP)       ## build the wheels and the source archive in dist/, and
 	@$(BIN)/hatchling build
 	@$(BIN)/python release/split.py dist
 	@ETCDPILOT_RELEASE=1 $(BIN)/python -m pytest -q tests/release
+
+IMAGE  ?= etcdpilot:latest
+ENGINE ?= $(shell command -v podman || echo docker)
+
+image:                  ## build the image of the operator; IMAGE=NAME names it, ENGINE=docker chooses the program
+	$(ENGINE) build --file Containerfile --tag $(IMAGE) .
 
 check: $(STAMP)         ## check style, types, and the rules about imports
 	$(BIN)/ruff check .

@@ -62,6 +62,7 @@ FROM_CONDA_FORGE = {
         (*KUBERNETES_ON_NODES, *KUBERNETES_IN_PODS),
     ),
     "coredns": ("coredns", ("coredns",)),
+    "helm": ("kubernetes-helm", ("helm",)),
     "etcd-3.1": ("etcd=3.1.16", ("etcd", "etcdctl")),
     "etcd-3.2": ("etcd=3.2.21", ("etcd", "etcdctl")),
     "etcd-3.3": ("etcd=3.3.15", ("etcd", "etcdctl")),

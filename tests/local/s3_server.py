@@ -78,7 +78,7 @@ def weed() -> Path | None:
 
 
 @contextmanager
-def s3_server(folder: Path) -> Iterator[S3Server]:
+def s3_server(folder: Path, address: str = "127.0.0.1") -> Iterator[S3Server]:
     program = weed()
     assert program is not None
     master, volume, filer, s3, *grpc = free_ports(8)
@@ -94,8 +94,8 @@ def s3_server(folder: Path) -> Iterator[S3Server]:
     users.write_text(json.dumps({"identities": [user, owner]}))
     arguments = [
         f"-dir={folder}",
-        "-ip=127.0.0.1",
-        "-ip.bind=127.0.0.1",
+        f"-ip={address}",
+        f"-ip.bind={address}",
         "-s3",
         f"-s3.config={users}",
     ]
@@ -111,7 +111,7 @@ def s3_server(folder: Path) -> Iterator[S3Server]:
             [str(program), "server", *arguments], stdout=log, stderr=log, env=environment
         )
     try:
-        server = S3Server(f"http://127.0.0.1:{s3}", f"http://127.0.0.1:{filer}", process)
+        server = S3Server(f"http://{address}:{s3}", f"http://{address}:{filer}", process)
         _wait_until_up(server, folder / "weed.log")
         yield server
     finally:

@@ -60,5 +60,6 @@ LEFT_OUT = {
     "it runs programs on this machine or measures real hosts": (
         *("backup drill", "backup stream", "upkeep install", "check hosts"),
     ),
+    "it needs a real API server, and carries out the plans of drawn commands": ("operator",),
     "it serves a browser, and carries out the plans of drawn commands": ("dashboard",),
 }

@@ -26,10 +26,12 @@ from docs.generate.reference import (
 from docs.generate.texts import EXIT_CODES, VARIABLES
 from etcdpilot import SyncClient
 from etcdpilot.clusterfile.load import load, resolve
+from etcdpilot.clusterfile.resource import file_text
 from etcdpilot.clusterfile.schema_document import json_schema
 from etcdpilot.etcd.other_names import CLIENT
 from etcdpilot.model import errors
 from etcdpilot.model.codes.codes import EXPLANATIONS, PROMISES
+from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.observing.causes import CAUSES, cause_in
 from tests.command_blocks import blocks_of, sections_of
 from tests.unit.test_suggested_commands import problem
@@ -151,6 +153,11 @@ def test_every_excerpt_of_a_cluster_file_is_valid() -> None:
     parts = [part for part in map(yaml.safe_load, cluster_files()) if isinstance(part, dict)]
     assert len(parts) > 15
     for part in parts:
+        if "spec" in part:  # of an EtcdCluster
+            spec = {"members": 3, "etcd": {"version": "3.6.16"}, **part["spec"]}
+            resource = {"metadata": {"uid": "1", "generation": 1}, "spec": spec}
+            load(file_text(resource, ResourceName("default", "demo"), ""))
+            continue
         whole = part if "access" in part else {**COMPLETE, **part}
         if "etcd" in part and "kubernetes" not in part.get("hosts", {}):
             whole["etcd"] = {**COMPLETE["etcd"], **part["etcd"]}

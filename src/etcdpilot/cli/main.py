@@ -36,6 +36,11 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
             "Restart the members one at a time, the leader last.",
         ),
         "upgrade": ("cli.upgrade", "upgrade", "Move all members to another release of etcd."),
+        "operator": (
+            "features.operator.command",
+            "operator",
+            "Install and run the operator for Kubernetes.",
+        ),
         "down": ("cli.down", "down", "Stop all members. The data is kept."),
         "destroy": (
             "cli.destroy",

@@ -10,7 +10,7 @@ from etcdpilot.libs.values import dataclass
 # A test compares these with the command line. A group stands for all its commands. The commands
 # that are in neither set take only -f and --state.
 GROUPS = frozenset(
-    "backup check discovery dns kv member monitor pki recover state upkeep".split()  # noqa: SIM905
+    "backup check discovery dns kv member monitor operator pki recover state upkeep".split()  # noqa: SIM905
 )
 TAKE_ENDPOINTS = frozenset(
     {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "health", "kv", "member"}
@@ -23,7 +23,7 @@ TAKE_VIA = frozenset({"member replace", "member update"})
 TAKE_NO_CLUSTER = frozenset(
     {"adopt", "completion", "confd", "discovery", "explain", "init", "lint", "schema", "version"}
     | {"pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"}
-    | {"state new-key"}
+    | {"operator", "state new-key"}
 )
 # If one of these is refused, `apply` does not do its work later: it has recorded nothing yet.
 NOT_FINISHED_BY_APPLY = frozenset(

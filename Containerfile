@@ -1,0 +1,19 @@
+# The image of the operator, and of the temporary pods that restore data. `make image` builds it.
+ARG BASE=python:3.11-slim
+
+FROM ${BASE} AS build
+WORKDIR /source
+COPY pyproject.toml README.md LICENSE ./
+COPY requirements/dev.txt ./
+COPY src ./src
+# The libraries have the releases that the tests ran with.
+RUN sed -n '/^[A-Za-z0-9]/s/ *\\$//p' dev.txt > tested.txt \
+ && python -m venv /opt/etcdpilot \
+ && /opt/etcdpilot/bin/pip install --no-cache-dir --constraint tested.txt '.[kubernetes,s3]' \
+ && /opt/etcdpilot/bin/pip uninstall --yes pip
+
+FROM ${BASE}
+COPY --from=build /opt/etcdpilot /opt/etcdpilot
+ENV PATH=/opt/etcdpilot/bin:$PATH
+USER 65532:65532
+ENTRYPOINT ["etcdpilot"]

@@ -1,0 +1,32 @@
+{{- define "operator.rules" -}}
+- {apiGroups: ["etcdpilot.invalid"], resources: [etcdclusters], verbs: [get, list, watch]}
+- {apiGroups: ["etcdpilot.invalid"], resources: [etcdclusters/status], verbs: [patch]}
+- {apiGroups: [""], resources: [events], verbs: [list, create]}
+- {apiGroups: [""], resources: [pods], verbs: [get, list, watch, create, patch, delete]}
+- {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
+- {apiGroups: [""], resources: [pods/exec], verbs: [get, create]}
+- {apiGroups: [""], resources: [pods/log], verbs: [get]}
+- {apiGroups: [""], resources: [pods/portforward], verbs: [get, create]}
+- {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch, create, patch]}
+- {apiGroups: [""], resources: [secrets], verbs: [get, create, update, patch, delete]}
+- {apiGroups: [""], resources: [configmaps], verbs: [get, create, patch, delete]}
+- {apiGroups: [""], resources: [services], verbs: [get, create, patch, delete]}
+- {apiGroups: ["apps"], resources: [statefulsets], verbs: [get, list, create, patch, delete]}
+- {apiGroups: ["policy"], resources: [poddisruptionbudgets], verbs: [get, list, create, patch, delete]}
+- {apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [get, create, update, delete]}
+{{- end }}
+{{- define "operator.election" -}}
+- {apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [get, create, update]}
+{{- end -}}
+
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: etcdpilot-operator
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "operator.labels" . | nindent 4 }}
+{{- $home := .Release.Namespace }}
+{{- include "operator.permissions" (dict "name" "etcdpilot-operator-election" "place" $home "rules" "operator.election" "home" $home) }}
+{{- range .Values.watch | default (list "") | uniq | sortAlpha }}
+{{- include "operator.permissions" (dict "name" "etcdpilot-operator" "place" . "rules" "operator.rules" "home" $home) }}
+{{- end }}

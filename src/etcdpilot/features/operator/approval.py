@@ -1,0 +1,74 @@
+"""A plan that waits for a person, as the status of a resource records it. No I/O.
+
+Its digest covers the resource, its spec, the plan and a random salt. Every proposal gets a new
+salt, and leaves `WAITING` before its first step. So an approval fits no other plan, and none twice.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from dataclasses import dataclass
+from enum import Enum
+from typing import TYPE_CHECKING, Any
+
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.spec.upkeep_policy import AutomaticChange
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import Plan
+
+
+class ApprovalState(Enum):
+    WAITING = "Waiting"
+    RUNNING = "Running"
+    DONE = "Done"
+
+
+@dataclass(frozen=True, slots=True)
+class Approval:
+    """`request`: what is planned, with the name of the backup in place of `latest`. `asked`: the
+    annotation that has led to it; empty for the operator's own proposals. `change`: one of the
+    maintenance. `subject`: a digest of the spec, and of the data that is restored. `cluster`: the
+    ID of the cluster before the plan."""
+
+    request: str
+    asked: str = ""
+    change: AutomaticChange | None = None
+    state: ApprovalState = ApprovalState.WAITING
+    digest: str = ""
+    salt: str = ""
+    subject: str = ""
+    revision: str = ""  # of the resource
+    cluster: str = ""
+    steps: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def is_open(self) -> bool:
+        return self.state in (ApprovalState.WAITING, ApprovalState.RUNNING)
+
+    @property
+    def document(self) -> dict[str, Any]:
+        found: dict[str, Any] = encode(self, tagged=False)
+        return found
+
+
+def approval_in(resource: dict[str, Any]) -> Approval | None:
+    """One that another release has written counts as missing, so it is proposed again."""
+    try:
+        found: Approval = decode(Approval, resource.get("status", {})["approval"])
+    except (KeyError, ValueError):
+        return None
+    return found
+
+
+def digest_of(*parts: object) -> str:
+    return hashlib.sha256(json.dumps(parts).encode()).hexdigest()[:20]
+
+
+def plan_digest(plan: Plan, subject: str, salt: str) -> str:
+    """Which steps are taken on which members, from which state. Their texts are left out: they have
+    sizes and revisions that move while clients write, and a new random cluster ID each time."""
+    steps = [(type(each.step).__name__, each.step.hosts, str(each.leaves)) for each in plan.steps]
+    return digest_of(salt, subject, plan.cluster, str(plan.start), steps)

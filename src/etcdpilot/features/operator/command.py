@@ -1,0 +1,196 @@
+"""The commands for the operator."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console.groups import Verbs
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import StalePlanError
+
+if TYPE_CHECKING:
+    from etcdpilot.features.operator.approval import Approval
+
+
+class Matching(click.ParamType):  # type: ignore[type-arg]
+    def __init__(self, name: str, pattern: str, rule: str) -> None:
+        self.name, self.pattern, self.rule = name, pattern, rule
+
+    def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
+        if not re.fullmatch(self.pattern, value):
+            self.fail(f"{value[:80]!r} is not {self.rule}.", param, ctx)
+        return value
+
+
+NAMESPACE = Matching("namespace", r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", "the name of a namespace")
+IMAGE = Matching(
+    "image", r"\w[\w./:@-]{0,500}", "the name of an image, such as example.com/etcdpilot:1"
+)
+WATCH = click.option(
+    "--watch",
+    "watched",
+    multiple=True,
+    type=NAMESPACE,
+    help="Manage only the clusters in this namespace. Can be repeated.  [default: all]",
+)
+
+
+@click.group(cls=Verbs)
+def operator() -> None:
+    """Install and run the operator for Kubernetes, and approve its plans."""
+
+
+@operator.command()
+@click.option("--image", type=IMAGE, help="Image of etcdpilot, as `make image` builds it.")
+@click.option(
+    "--namespace",
+    type=NAMESPACE,
+    help="Existing namespace in which the operator runs.  [default: a new one, etcdpilot]",
+)
+@WATCH
+@click.option(
+    "--only",
+    type=click.Choice(["definition", "operator"]),
+    help="Only the definition of EtcdCluster, which needs an administrator, or only the rest.",
+)
+def manifests(
+    image: str | None, namespace: str | None, watched: tuple[str, ...], only: str | None
+) -> None:
+    """Print the objects that install the operator."""
+    import yaml
+
+    from etcdpilot.features.operator.definition import definition
+    from etcdpilot.features.operator.manifests import (
+        USUAL_NAMESPACE,
+        operator_objects,
+        own_namespace,
+    )
+
+    objects = [] if only == "operator" else [definition()]
+    if only != "definition":
+        if image is None:
+            raise click.UsageError("The image of etcdpilot is missing. Name it: --image IMAGE")
+        objects += [] if namespace else [own_namespace()]
+        objects += operator_objects(image, namespace or USUAL_NAMESPACE, distinct(watched))
+    click.echo(yaml.safe_dump_all(objects, sort_keys=False, width=120), nl=False)
+
+
+def distinct(names: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(sorted(set(names)))
+
+
+@operator.command()
+@WATCH
+@click.option("--image", type=IMAGE, help="Image of etcdpilot, for the pods that restore data.")
+@click.option("--context", default="", help="Context of the kubeconfig, outside of a pod.")
+@click.option(
+    "--folder",
+    type=click.Path(file_okay=False),
+    help="Directory for temporary files.  [default: ~/.local/state/etcdpilot/operator]",
+)
+@click.option("--metrics-port", type=click.IntRange(1, 65535), help="Serve metrics on this port.")
+@click.option("--metrics-address", default="127.0.0.1", show_default=True, help="Its address.")
+def run(
+    watched: tuple[str, ...],
+    image: str | None,
+    context: str,
+    folder: str | None,
+    metrics_port: int | None,
+    metrics_address: str,
+) -> None:
+    """Make clusters match their EtcdCluster resources, and maintain them.
+
+    Restores, quorum recovery and `destroy` wait until a person approves their plan. The clusters
+    keep working while the operator is stopped.
+    """
+    import asyncio
+    from pathlib import Path
+
+    from etcdpilot.features.operator.metrics import OperatorMetrics, serve_metrics
+    from etcdpilot.features.operator.supervisor import OperatorSettings, supervise
+    from etcdpilot.files.permissions import make_private_directory
+    from etcdpilot.kube import opening
+    from etcdpilot.state.directory import state_home
+
+    home = Path(folder).absolute() if folder else state_home() / "operator"
+    make_private_directory(home, "The operator's directory")
+    api, metrics = opening.open_api(context=context), OperatorMetrics()
+    if metrics_port is not None:
+        serve_metrics(metrics, metrics_address, metrics_port)
+    settings = OperatorSettings(distinct(watched), image or "", str(home), context)
+    asyncio.run(supervise(api, settings, metrics))
+
+
+@operator.command(context_settings={"ignore_unknown_options": True})
+@click.argument("resource", metavar="NAMESPACE/NAME")
+@click.argument("words", nargs=-1, required=True, metavar="COMMAND…")
+def request(resource: str, words: tuple[str, ...]) -> None:
+    """Ask the operator to plan a restore, a recovery or `destroy`.
+
+    COMMAND is `restore NAME`, `restore latest`, `recover quorum` or `destroy`, with its options.
+    Nothing is changed until the plan is approved.
+    """
+    from datetime import UTC, datetime
+
+    from etcdpilot.console.advice import say
+    from etcdpilot.features.operator.requests import read_request
+    from etcdpilot.model.spec.resources import REQUEST
+    from etcdpilot.workflows.resources import ETCD_CLUSTER, find_resource
+
+    asked = f"{read_request(' '.join(words)).text} # {datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
+    api, name, _ = find_resource(resource)
+    change = {"metadata": {"annotations": {REQUEST: asked}}}
+    api.blocking(api.patch(ETCD_CLUSTER, name.namespace, name.name, change))
+    say(
+        Remedy(
+            "The operator makes the plan. To see it, and to approve it:",
+            Command("operator approve {}", resource),
+        )
+    )
+
+
+@operator.command()
+@click.argument("resource", metavar="NAMESPACE/NAME")
+@click.argument("digest", required=False)
+def approve(resource: str, digest: str | None) -> None:
+    """Show the plan that waits for a person, and approve it.
+
+    With the DIGEST of the plan, nothing is asked.
+    """
+    import sys
+
+    from etcdpilot.console.advice import say
+    from etcdpilot.console.dialog import confirm
+    from etcdpilot.features.operator.waiting import waiting_plan
+    from etcdpilot.model.errors import Refused
+    from etcdpilot.model.spec.resources import APPROVE
+    from etcdpilot.workflows.resources import ETCD_CLUSTER, find_resource
+
+    api, name, found = find_resource(resource)
+    approval = waiting_plan(api, name, found)
+    click.echo(plan_text(approval))
+    approving = Command("operator approve {} {}", resource, approval.digest)
+    if digest is None and not sys.stdin.isatty():
+        raise Refused("The plan is not approved yet.", remedy=Remedy("To approve it:", approving))
+    if digest is None:
+        confirm(f"Carry out this plan on {name.key}?")
+    elif digest != approval.digest:
+        raise StalePlanError(
+            f"{digest[:80]!r} is not the digest of the plan that waits. Nothing was approved.",
+            remedy=Remedy("Check the plan above. To approve it:", approving),
+        )
+    change = {"metadata": {"annotations": {APPROVE: approval.digest}}}
+    api.blocking(api.patch(ETCD_CLUSTER, name.namespace, name.name, change))
+    say(Remedy("Approved. To follow the operator:", name.kubectl("get", "--watch")))
+
+
+def plan_text(approval: Approval) -> str:
+    from etcdpilot.console.text import clean
+
+    lines = [f"Plan {approval.digest}: {approval.request}"]
+    lines += [f"  {number:>2}. {step}" for number, step in enumerate(approval.steps, 1)]
+    lines += [f"! {each}" for each in approval.warnings]
+    return clean("\n".join(lines))

@@ -1,0 +1,170 @@
+"""Decides what the status of a resource says. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from etcdpilot.features.operator.approval import Approval, ApprovalState
+from etcdpilot.model.advice import Advice, Command, Remedy, rendered
+from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.selection import Selection
+from etcdpilot.model.spec.resources import APPROVE, ResourceName
+
+if TYPE_CHECKING:
+    from etcdpilot.model.findings import Finding
+    from etcdpilot.model.reports.status import Status
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.model.state.membership import Quorum
+
+LONGEST = 2000  # characters of a message
+MOST_PROBLEMS = 10
+Document = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class ResourceCondition:
+    """`holds`: None if it is not known."""
+
+    type: str
+    holds: bool | None
+    reason: str
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class StatusProblem:
+    """Something that needs a person, or time. `code` is one that `explain` knows, or empty."""
+
+    reason: str
+    what: str
+    why: Advice = ""
+    remedy: Advice = ""
+    code: str = ""
+
+    @classmethod
+    def of_error(cls, reason: str, error: EtcdpilotError) -> StatusProblem:
+        problems = error.problems if isinstance(error, SpecError) else ()
+        why = Remedy(error.why, *(f"{each.path} — {each.what}" for each in problems))
+        return cls(reason, error.what, why, error.advice, error.promise)
+
+    @classmethod
+    def of_finding(cls, finding: Finding) -> StatusProblem:
+        what = f"{finding.where}: {finding.what}"
+        return cls("Unhealthy", what, finding.why, finding.remedy, finding.rule)
+
+    def document(self, name: ResourceName) -> Document:
+        texts = {"code": self.code, "what": self.what, "why": self.why, "remedy": self.remedy}
+        return {key: for_reader(text, name) for key, text in texts.items() if text}
+
+    def message(self, name: ResourceName) -> str:
+        return for_reader(Remedy(self.what, self.why, self.remedy), name)
+
+
+def for_reader(advice: Advice, name: ResourceName) -> str:
+    """With commands that work on a laptop."""
+    return rendered(advice, Selection(file=name.as_file, names_hosts=False))[:LONGEST]
+
+
+def timestamp(moment: datetime) -> str:
+    return f"{moment.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def with_conditions(
+    before: Sequence[Document], new: Iterable[ResourceCondition], generation: int, now: datetime
+) -> list[Document]:
+    """A condition keeps its time as long as it keeps its status."""
+    found = {each["type"]: each for each in before}
+    for each in new:
+        status = "Unknown" if each.holds is None else str(each.holds)
+        old = found.get(each.type, {})
+        since = old["lastTransitionTime"] if old.get("status") == status else timestamp(now)
+        found[each.type] = {
+            "type": each.type,
+            "status": status,
+            "reason": each.reason,
+            "message": each.message,
+            "observedGeneration": generation,
+            "lastTransitionTime": since,
+        }
+    return list(found.values())
+
+
+def quorum_fields(quorum: Quorum) -> Document:
+    return {
+        "voters": quorum.voters,
+        "workingVoters": quorum.answering,
+        "tolerance": quorum.tolerance,
+    }
+
+
+def cluster_fields(status: Status) -> Document:
+    """Only what stays the same in an idle cluster, so that nothing is written then."""
+    newest = status.backups.newest if status.backups else None
+    return quorum_fields(status.quorum) | {
+        "version": status.version,
+        "leader": status.leader,
+        "members": [
+            {"name": row.name, "id": row.id or "", "state": row.state, "version": row.version or ""}
+            for row in status.members
+        ],
+        "lastBackup": newest and {"name": newest.name, "time": timestamp(newest.taken_at)},
+    }
+
+
+def has_quorum(quorum: Quorum) -> ResourceCondition:
+    working = f"{quorum.answering} of {quorum.voters} voters work."
+    return ResourceCondition(
+        "Available", quorum.holds, "HasQuorum" if quorum.holds else "NoQuorum", working
+    )
+
+
+def available(status: Status) -> ResourceCondition:
+    if status.quorum.holds and status.alarms:
+        return ResourceCondition("Available", False, "Alarm", f"Alarms: {', '.join(status.alarms)}")
+    return has_quorum(status.quorum)
+
+
+def degraded(problems: Sequence[StatusProblem], name: ResourceName) -> ResourceCondition:
+    if not problems:
+        return ResourceCondition("Degraded", False, "Healthy")
+    return ResourceCondition("Degraded", True, problems[0].reason, problems[0].message(name))
+
+
+def backup_ready(wanted: ClusterSpec, status: Status) -> ResourceCondition:
+    backups = status.backups
+    if wanted.backup is None:
+        message = "No backups are taken, because the spec has no section backup."
+        return ResourceCondition("BackupReady", False, "NotConfigured", message)
+    if backups is None or backups.newest is None:
+        return ResourceCondition("BackupReady", False, "NoBackupYet")
+    reason = "Overdue" if backups.overdue else "Verified"
+    message = f"The newest backup is {backups.newest.name}."
+    return ResourceCondition("BackupReady", not backups.overdue, reason, message)
+
+
+def approval_needed(approval: Approval | None, name: ResourceName) -> ResourceCondition:
+    if approval is None or approval.state is not ApprovalState.WAITING:
+        return ResourceCondition("ApprovalNeeded", False, "NothingWaits")
+    message = Remedy(
+        f"This plan waits for a person: {approval.request}. Its steps are in status.approval. To approve it:",
+        name.annotate(APPROVE, approval.digest),
+    )
+    return ResourceCondition("ApprovalNeeded", True, "PlanWaits", for_reader(message, name))
+
+
+def problems_of(status: Status) -> list[StatusProblem]:
+    """At least one if `status` would exit with an error."""
+    found = [StatusProblem.of_finding(each) for each in status.findings if each.severity.is_bad]
+    if found or status.healthy:
+        return found
+    states = ", ".join(f"{row.name} is {row.state}" for row in status.members if not row.is_fine)
+    return [
+        StatusProblem(
+            "Unhealthy",
+            f"The cluster is not healthy: {states or 'it has no leader'}.",
+            remedy=Remedy("To see the cause:", Command("doctor")),
+        )
+    ]

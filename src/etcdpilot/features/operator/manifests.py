@@ -1,0 +1,134 @@
+"""The objects that install the operator. The Helm chart has the same ones, and a test compares."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.files.permissions import SAFE
+from etcdpilot.kube.interface import RBAC, KubeObject
+from etcdpilot.model.spec.pods import GROUP
+
+NAME = "etcdpilot-operator"
+USUAL_NAMESPACE = "etcdpilot"
+METRICS_PORT = 8080
+FOLDER = "/work"
+USER = 65532
+LABELS = {"app.kubernetes.io/name": NAME}
+
+# In the namespaces of the clusters. The operator may write the status of a resource, and nothing
+# else of it. It may delete no claim, and it reads no node.
+RULES = (
+    (GROUP, "etcdclusters", "get list watch"),
+    (GROUP, "etcdclusters/status", "patch"),
+    ("", "events", "list create"),
+    ("", "pods", "get list watch create patch delete"),
+    ("", "pods/eviction", "create"),
+    ("", "pods/exec", "get create"),
+    ("", "pods/log", "get"),
+    ("", "pods/portforward", "get create"),
+    ("", "persistentvolumeclaims", "get list watch create patch"),
+    ("", "secrets", "get create update patch delete"),
+    ("", "configmaps", "get create patch delete"),
+    ("", "services", "get create patch delete"),
+    ("apps", "statefulsets", "get list create patch delete"),
+    ("policy", "poddisruptionbudgets", "get list create patch delete"),
+    ("coordination.k8s.io", "leases", "get create update delete"),
+)
+ELECTION = (("coordination.k8s.io", "leases", "get create update"),)
+
+
+def lease_name(watched: tuple[str, ...]) -> str:
+    """Operators for other namespaces do not wait for each other."""
+    return "-".join((NAME, *sorted(watched)[:1]))
+
+
+def own_namespace() -> KubeObject:
+    labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+    about = {"name": USUAL_NAMESPACE, "labels": labels}
+    return {"apiVersion": "v1", "kind": "Namespace", "metadata": about}
+
+
+def operator_objects(image: str, namespace: str, watched: tuple[str, ...]) -> Iterator[KubeObject]:
+    """Without `watched` namespaces, it works in all."""
+    yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata(NAME, namespace)}
+    yield from permissions(f"{NAME}-election", namespace, ELECTION, namespace)
+    for place in watched or ("",):
+        yield from permissions(NAME, place, RULES, namespace)
+    yield deployment(image, namespace, watched)
+
+
+def metadata(name: str, namespace: str) -> KubeObject:
+    return {"name": name, **({"namespace": namespace} if namespace else {}), "labels": dict(LABELS)}
+
+
+def permissions(
+    name: str, place: str, rules: tuple[tuple[str, str, str], ...], home: str
+) -> Iterator[KubeObject]:
+    """For the account in the namespace `home`. Without a `place`, they hold in all namespaces."""
+    role = "Role" if place else "ClusterRole"
+    yield {
+        "apiVersion": RBAC,
+        "kind": role,
+        "metadata": metadata(name, place),
+        "rules": [
+            {"apiGroups": [group], "resources": [resource], "verbs": verbs.split()}
+            for group, resource, verbs in rules
+        ],
+    }
+    yield {
+        "apiVersion": RBAC,
+        "kind": f"{role}Binding",
+        "metadata": metadata(name, place),
+        "roleRef": {"apiGroup": RBAC.partition("/")[0], "kind": role, "name": name},
+        "subjects": [{"kind": "ServiceAccount", "name": NAME, "namespace": home}],
+    }
+
+
+def deployment(image: str, namespace: str, watched: tuple[str, ...]) -> KubeObject:
+    container = {
+        "name": "operator",
+        "image": image,
+        "imagePullPolicy": "IfNotPresent",
+        "args": [
+            *("operator", "run", f"--image={image}", f"--folder={FOLDER}"),
+            *("--metrics-address=$(POD_IP)", f"--metrics-port={METRICS_PORT}"),
+            *(f"--watch={each}" for each in watched),
+        ],
+        "env": [
+            {"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
+            {"name": "HOME", "value": FOLDER},
+            {"name": "TMPDIR", "value": FOLDER},
+            {"name": SAFE, "value": FOLDER},  # its mode is 0777, but nobody else is in this pod
+        ],
+        "ports": [{"name": "metrics", "containerPort": METRICS_PORT}],
+        "readinessProbe": {"tcpSocket": {"port": "metrics"}},
+        "resources": {"requests": {"cpu": "100m", "memory": "256Mi"}},
+        "securityContext": {
+            "allowPrivilegeEscalation": False,
+            "capabilities": {"drop": ["ALL"]},
+            "readOnlyRootFilesystem": True,
+        },
+        "volumeMounts": [{"name": "work", "mountPath": FOLDER}],
+    }
+    pod = {
+        "serviceAccountName": NAME,
+        "enableServiceLinks": False,
+        "securityContext": {
+            "runAsNonRoot": True,
+            "runAsUser": USER,
+            "runAsGroup": USER,
+            "seccompProfile": {"type": "RuntimeDefault"},
+        },
+        "containers": [container],
+        "volumes": [{"name": "work", "emptyDir": {}}],
+    }
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": metadata(NAME, namespace),
+        "spec": {
+            "replicas": 1,
+            "selector": {"matchLabels": dict(LABELS)},
+            "template": {"metadata": {"labels": dict(LABELS)}, "spec": pod},
+        },
+    }

@@ -1,0 +1,90 @@
+"""The operator's metrics. Those of a cluster repeat the status of its resource."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Any
+
+from prometheus_client import CollectorRegistry, start_http_server
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from etcdpilot.features.operator.agenda import RoundResult
+from etcdpilot.model.errors import SpecError
+
+PREFIX = "etcdpilot_operator_"
+CLUSTER = ("namespace", "name")
+NUMBERS = {
+    "voters": ("voters", "Members that vote."),
+    "working_voters": ("workingVoters", "Voters that work together."),
+    "tolerance": ("tolerance", "How many more voters may fail. Negative without a quorum."),
+}
+
+
+class OperatorMetrics(Collector):
+    """By `NAMESPACE/NAME`. The web server reads it from another thread, so `collect` copies."""
+
+    def __init__(self) -> None:
+        self.is_leader = False
+        self.statuses: dict[str, dict[str, Any]] = {}
+        self.last_rounds: dict[str, float] = {}
+        self.rounds = Counter({"settled": 0, "unsettled": 0})
+        self.cpu = 0.0
+
+    def count(self, key: str, result: RoundResult, now: float) -> None:
+        self.rounds["settled" if result.settled else "unsettled"] += 1
+        self.cpu += result.cpu
+        if key in self.statuses:
+            self.last_rounds[key] = now
+
+    def forget(self, key: str) -> None:
+        self.statuses.pop(key, None)
+        self.last_rounds.pop(key, None)
+
+    def collect(self) -> Iterator[Metric]:
+        yield GaugeMetricFamily(f"{PREFIX}leader", "1 if this operator works.", self.is_leader)
+        yield CounterMetricFamily(f"{PREFIX}round_cpu_seconds", "Of all rounds.", self.cpu)
+        rounds = CounterMetricFamily(f"{PREFIX}rounds", "Ended rounds.", labels=("result",))
+        for result, number in dict(self.rounds).items():
+            rounds.add_metric((result,), number)
+        yield rounds
+        statuses = dict(self.statuses)
+        for name, (field, text) in NUMBERS.items():
+            yield gauge(name, text, {key: each.get(field) for key, each in statuses.items()})
+        backups = {key: each.get("lastBackup", {}).get("time") for key, each in statuses.items()}
+        yield gauge(
+            "last_backup_timestamp_seconds",
+            "When the newest verified backup was taken.",
+            {key: datetime.fromisoformat(at).timestamp() for key, at in backups.items() if at},
+        )
+        yield gauge("last_round_timestamp_seconds", "When it ended.", dict(self.last_rounds))
+        conditions = GaugeMetricFamily(
+            f"{PREFIX}condition", "1 if the condition is true.", labels=(*CLUSTER, "type")
+        )
+        for key, status in statuses.items():
+            for each in status.get("conditions", ()):
+                conditions.add_metric((*key.split("/"), each["type"]), each["status"] == "True")
+        yield conditions
+
+
+def gauge(name: str, text: str, values: dict[str, Any]) -> GaugeMetricFamily:
+    found = GaugeMetricFamily(PREFIX + name, text, labels=CLUSTER)
+    for key, value in values.items():
+        if value is not None:
+            found.add_metric(key.split("/"), value)
+    return found
+
+
+def serve_metrics(metrics: OperatorMetrics, address: str, port: int) -> None:
+    registry = CollectorRegistry()
+    registry.register(metrics)
+    try:
+        start_http_server(port, address, registry)
+    except OSError as error:
+        raise SpecError(
+            f"Cannot serve the metrics on port {port} of {address}.",
+            why=f"{error.strerror}.",
+            remedy="Pass another --metrics-port or --metrics-address.",
+        ) from None

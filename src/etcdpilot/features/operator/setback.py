@@ -1,0 +1,53 @@
+"""A change that has failed in one of its steps, as the status records it. No I/O.
+
+Another try may stop a member again, as for an option with which etcd does not start. So the tries
+become rare, while the rounds go on with everything else.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+from etcdpilot.features.operator.conditions import StatusProblem, for_reader, timestamp
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.spec.resources import ResourceName
+
+FIRST_WAIT, LONGEST_WAIT = timedelta(seconds=30), timedelta(hours=1)
+
+
+@dataclass(frozen=True, slots=True)
+class Setback:
+    failures: int
+    until: datetime
+    what: str
+    why: str
+    remedy: str
+
+    @classmethod
+    def after(
+        cls, before: Setback | None, error: EtcdpilotError, name: ResourceName, now: datetime
+    ) -> Setback:
+        earlier = before.failures if before else 0
+        until = now + min(FIRST_WAIT * 2 ** min(earlier, 10), LONGEST_WAIT)
+        texts = (for_reader(each, name) for each in (error.what, error.why, error.advice))
+        return cls(earlier + 1, until, *texts)
+
+    @classmethod
+    def read(cls, document: object) -> Setback | None:
+        try:
+            found: Setback = decode(cls, document)
+        except ValueError:
+            return None
+        return found
+
+    @property
+    def document(self) -> Any:
+        return encode(self, tagged=False)
+
+    @property
+    def problem(self) -> StatusProblem:
+        why = f"{self.why}\nThe operator tries again after {timestamp(self.until)}.".strip()
+        return StatusProblem("ChangeFailed", self.what, why, self.remedy)

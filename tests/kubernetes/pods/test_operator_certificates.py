@@ -1,0 +1,66 @@
+"""Certificates from Secrets. cert-manager is imitated: the test writes Secrets as it does."""
+
+from __future__ import annotations
+
+import base64
+
+import pytest
+
+from etcdpilot.model.spec.pods import PodsSpec
+from tests.extent import only_long
+from tests.kubernetes.pods.operated import Operated
+from tests.outside_ca import OutsideCa
+
+pytestmark = [only_long, pytest.mark.timeout(1500)]
+SECRETS = {"server": "demo-{name}-server", "peer": "demo-{name}-peer", "operator": "demo-root"}
+
+
+def issue(demo: Operated, ca: OutsideCa, secret: str, name: str, hosts: tuple[str, ...]) -> str:
+    certificate = ca.pair(name, hosts)
+    files = {
+        "tls.crt": certificate,
+        "tls.key": certificate.with_suffix(".key"),
+        "ca.crt": ca.folder / "root.crt",
+    }
+    texts = {key: path.read_text() for key, path in files.items()}
+    about = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": secret}}
+    demo.namespace.apply(about | {"type": "kubernetes.io/tls", "stringData": texts})
+    return texts["tls.crt"]
+
+
+def test_the_operator_waits_for_the_secrets_and_renewed_ones_restart_nothing(namespace, tmp_path):
+    demo, pods = Operated(namespace), PodsSpec(namespace.name)
+    servers, peers = OutsideCa.make(tmp_path / "servers"), OutsideCa.make(tmp_path / "peers")
+
+    def issue_for(member: str) -> str:
+        host = pods.member_host("demo", member)
+        issue(demo, peers, f"demo-{member}-peer", member, (host,))
+        names = (host, *pods.client_names("demo"))
+        return issue(demo, servers, f"demo-{member}-server", member, names)
+
+    def installed(member: str) -> str:
+        return base64.b64decode(
+            namespace.get("secret", f"demo-{member}-tls")["data"]["server.crt"]
+        ).decode()
+
+    demo.install_operator()
+    namespace.apply(demo.example(tls={"secrets": SECRETS}))
+    demo.wait(
+        "the refusal", lambda: "Secret demo-root" in demo.condition("Degraded").get("message", "")
+    )
+    assert demo.parts("statefulsets") == {}
+    issue(demo, servers, "demo-root", "root", ())
+    first = [issue_for(f"etcd-{number}") for number in range(3)]
+    demo.wait_until_healthy()
+    assert installed("etcd-0") == first[0]
+
+    running = demo.parts("pods")
+    with demo.writer():
+        renewed = issue_for("etcd-0")
+        demo.wait("the operator's renewal", lambda: installed("etcd-0") == renewed)
+        demo.wait_until_healthy()
+        demo.annotate("paused", "true")
+        demo.wait("the pause", lambda: demo.status.get("phase") == "Paused")
+        renewed = issue_for("etcd-1")
+        demo.run("apply", "--yes")
+    assert (installed("etcd-1"), demo.parts("pods")) == (renewed, running)

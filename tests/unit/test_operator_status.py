@@ -1,0 +1,96 @@
+"""What the operator records: conditions, failed changes, and who is the leader."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from etcdpilot.features.operator import election
+from etcdpilot.features.operator.conditions import ResourceCondition, with_conditions
+from etcdpilot.features.operator.election import Leadership
+from etcdpilot.features.operator.setback import Setback
+from etcdpilot.kube.errors import KubeConflict, KubeUnreachable
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, LockLost
+from etcdpilot.model.spec.resources import ResourceName
+
+NOW = datetime(2030, 1, 1, tzinfo=UTC)
+
+
+def test_a_condition_keeps_its_time_until_its_status_changes():
+    def after(before, holds, hours):
+        new = [ResourceCondition("Available", holds, f"Reason{hours}")]
+        return with_conditions(before, new, 1, NOW + timedelta(hours=hours))
+
+    same = after(after([], True, 0), True, 1)
+    assert (same[0]["lastTransitionTime"], same[0]["reason"]) == ("2030-01-01T00:00:00Z", "Reason1")
+    assert after(same, None, 2)[0]["lastTransitionTime"] == "2030-01-01T02:00:00Z"
+
+
+def test_a_change_that_keeps_failing_is_tried_less_and_less_often():
+    error = ClusterFailed("etcd-1 did not start.", remedy=Remedy("Run:", Command("doctor")))
+    setback, waits = Setback.read(None), []
+    for _ in range(100):
+        stored = Setback.after(setback, error, ResourceName("shop", "demo"), NOW).document
+        setback = Setback.read(stored)
+        waits.append((setback.until - NOW).total_seconds())
+    assert waits[:3] == [30, 60, 120] and waits[-1] == 3600
+    assert "etcdpilot doctor -f etcdcluster/shop/demo" in setback.problem.remedy
+
+
+class OneLease:
+    def __init__(self) -> None:
+        self.lease, self.version, self.answers = None, 0, True
+
+    async def get(self, *place):
+        if not self.answers:
+            raise KubeUnreachable("server", "No answer.")
+        return self.lease
+
+    async def replace(self, lease):
+        if lease["metadata"].get("resourceVersion", "0") != str(self.version):
+            raise KubeConflict("server", "It has changed.")
+        self.version += 1
+        self.lease = lease | {"metadata": {"resourceVersion": str(self.version)}}
+        return self.lease
+
+    create = replace
+
+
+@pytest.fixture
+def api(monkeypatch) -> OneLease:
+    for name in ("RENEW_SECONDS", "LOOK_SECONDS"):
+        monkeypatch.setattr(election, name, 0.01)
+    return OneLease()
+
+
+async def test_a_second_operator_waits_until_the_first_resigns(api, monkeypatch):
+    monkeypatch.setattr(election, "LOOK_SECONDS", 0.2)
+    first, second = (Leadership(api, "ns", "lease", name) for name in ("first", "second"))
+    await first.win(print)
+    told = asyncio.Queue()
+    waiting = asyncio.create_task(second.win(told.put_nowait))
+    assert "first is the leader" in await told.get() and not waiting.done()
+    await first.resign()
+    await waiting
+    with pytest.raises(LockLost, match="second holds it"):
+        await first.renew()
+
+
+async def test_the_lease_of_a_dead_operator_is_taken_after_its_life(api, monkeypatch):
+    monkeypatch.setattr(election, "LIFE_SECONDS", 0.05)
+    for name in ("dead", "next"):
+        await Leadership(api, "ns", "lease", name).win(print)
+    assert api.lease["spec"]["holderIdentity"] == "next"
+
+
+async def test_an_operator_that_cannot_renew_stops_before_another_may_begin(api, monkeypatch):
+    assert election.GIVE_UP_SECONDS < election.LIFE_SECONDS
+    monkeypatch.setattr(election, "GIVE_UP_SECONDS", 0.05)
+    leader = Leadership(api, "ns", "lease", "first")
+    await leader.win(print)
+    api.answers = False
+    with pytest.raises(LockLost, match="could not be renewed"):
+        await leader.keep()
