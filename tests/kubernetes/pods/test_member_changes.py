@@ -181,7 +181,10 @@ def tool_pod(image: str) -> dict:
         "name": "etcdpilot",
         "image": image,
         "args": ["apply", "--yes", "-f", "/file/cluster.yaml", "--state", "/work/state"],
-        "env": [{"name": "HOME", "value": "/work"}],
+        "env": [
+            {"name": "HOME", "value": "/work"},
+            {"name": "ETCDPILOT_SAFE_DIRECTORIES", "value": "/file:/work"},
+        ],
         "volumeMounts": [{"name": x, "mountPath": f"/{x}"} for x in ("file", "work")],
         "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
     }
