@@ -88,6 +88,7 @@ def test_record_through_faults_and_go_back(cluster: LocalCluster, tmp_path: Path
         client.compact(put(client, "/app/a", "three"))
         with Running.begin(cluster, "backup", "stream") as recorder:
             says(recorder, "GAP: a compaction overtook the recorder")
+            says(recorder, "Recording from the snapshot")
             stored(second, last := put(client, "/app/a", "four"))
             assert recorder.interrupt() == 0
     told = findings(cluster)
