@@ -16,7 +16,6 @@ from etcdpilot.etcd.errors import Failure, UnknownOutcome
 from etcdpilot.etcd.txn import Put
 from etcdpilot.features.keys.undoing import KeyUndo, plan_undo
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.extent import only_long
 from tests.local.kv.helping import kv, run
 
 pytestmark = pytest.mark.local
@@ -141,7 +140,6 @@ async def test_large_values_and_a_lost_answer_do_not_stop_it(
     )
 
 
-@only_long
 async def test_ten_thousand_deletes_are_undone_while_others_write(
     etcd_cluster: LocalCluster, client: CoreClient
 ) -> None:

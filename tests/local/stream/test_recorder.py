@@ -356,6 +356,7 @@ async def test_another_history_with_the_same_id_is_not_appended(
     async with site.recording(waits=False):
         await site.has_said("GAP")
         await eventually(lambda: site.note.gaps)
+        await eventually(lambda: sum("Recording from" in each for each in site.said) == 2)
         await site.write(9, b"more")
     await is_exact(site, periods=2)
 
@@ -366,7 +367,7 @@ async def test_a_file_that_is_deleted_meanwhile_is_a_gap_too(site: Recorded, los
         await site.write(3)
         await eventually(lambda: len(site.segments) > 2)
         next(site.store.root.glob(lost)).unlink()
-        await eventually(lambda: site.note.gaps, site.said)
+        await eventually(lambda: sum("Recording from" in each for each in site.said) == 2)
         await site.write(3)
     assert "is missing in the store" in site.note.gaps[0].why
     assert (await site.keys_at(LATEST))[0] == await site.live()

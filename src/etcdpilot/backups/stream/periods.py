@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from etcdpilot.backups.stream.chains import Chain, begins_anew
+from etcdpilot.backups.stream.segments import SegmentHead
 from etcdpilot.model.reports.stream import StreamGap
 
 
@@ -51,3 +52,15 @@ def periods_in(chain: Chain) -> list[Period]:
             periods.append(period if stretch is oldest else replace(period, gap=gap))
         reached = end.number
     return periods
+
+
+def gaps_with(head: SegmentHead, chain: Chain | None) -> tuple[StreamGap, ...]:
+    """Those of the chain, and the one before `head`, which is about to begin a period."""
+    periods, base = periods_in(chain) if chain else [], head.base
+    last, until = base.revision, head.until
+    if periods:
+        last, until = periods[-1].last, periods[-1].until
+    elif chain and chain.stretches:
+        last, until = chain.stretches[0].base.revision, chain.stretches[0].since
+    new = StreamGap(last, base.revision, until, head.until, base.after_gap)
+    return (*(each.gap for each in periods if each.gap), new)

@@ -31,7 +31,7 @@ from etcdpilot.backups.stream.following import (
     present,
     users_digest,
 )
-from etcdpilot.backups.stream.periods import periods_in
+from etcdpilot.backups.stream.periods import gaps_with, periods_in
 from etcdpilot.backups.stream.protection import recipients_digest
 from etcdpilot.backups.stream.segments import ChainBase, SegmentHead, TimeMark, body_of
 from etcdpilot.libs.identifiers import as_hex
@@ -148,6 +148,7 @@ class Recorder:
         """Write the first segment of a period, which has no changes."""
         if gap:
             self._listener.says(f"GAP: {gap}. Taking a snapshot to close it.")
+        chain = await self._look() if gap else None
         self._users = await users_digest(self._connection)
         is_first = not self._writer.number and not self._users
         manifest = (await self._newest_snapshot() if is_first else None) or await self._take()
@@ -166,10 +167,10 @@ class Recorder:
             users=self._users,
         )
         self._base_at = monotonic()
+        if gap:  # noted first, so that no stop can leave it unreported
+            self._listener.found_gaps(gaps_with(self._head, chain))
         await self._writer.append(self._head, body_of((), ()))
         self._listener.says(f"Recording from the snapshot {base.name}, at revision {revision}.")
-        if gap:
-            await self._look()
 
     async def _newest_snapshot(self) -> Manifest | None:
         """If etcd's hash proves that it is of this history, and nothing after it was compacted. A
