@@ -105,7 +105,8 @@ class InPods(Manager):
 
     def replacement(self, member: Word) -> Remedy:
         return Remedy(
-            "Delete its volume and its pod. The new pod is empty, and its script replaces the member:",
+            "Only while the other members have a quorum, delete its volume and its pod. The script of the new pod "
+            "replaces the member:",
             self.kubectl.command.plus("delete pvc data-{} --wait=false", member)
             if isinstance(member, str)
             else None,
