@@ -46,6 +46,7 @@ from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.over_pods import FoundPods, reaching
 
 COMMAND = "migrate"
+LOOKS = 3  # on a busy API server, a forward can be too slow for a member that works
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,7 +188,11 @@ def taking_over(given: PodsAsked) -> Change:
             return await operations.plan(context)
         api = kube_of(pods_of(context.wanted))
         chart = await look_at_chart(api, context.wanted, given.name)
-        return move_in_plan(await look_at_whole_cluster(context), chart)
+        for _ in range(LOOKS):
+            found = move_in_plan(await look_at_whole_cluster(context), chart)
+            if not any(each.invariant == "I8" for each in found.refusals):
+                break
+        return found
 
     return Change(COMMAND, plan=plan, edit=begin)
 

@@ -76,7 +76,7 @@ def test_the_move_is_finished_although_each_run_is_killed(namespace: Namespace) 
     """In turns, after a step that is not recorded yet, and within the next one."""
     command, laptop = install(namespace, 3), namespace.laptop
     with namespace.writer([service_of(namespace)], login=LOGIN):
-        laptop.run_and_kill("after:5", *command)
+        laptop.run_and_kill("after:9", *command)  # until a member is added, each run begins anew
         for run in range(40):
             done = laptop.run_and_kill("after:1+2.3" if run % 2 else "before:2", *command)
             assert done.returncode <= 0, done.stdout + done.stderr
