@@ -80,7 +80,8 @@ class TestDefaults:
             "etcd",
             ServiceStyle.ENV_FILE,
         )
-        assert (member.ssh.port, member.ssh.host_keys, member.ssh.user) == (22, HostKeys.STRICT, "")
+        assert (member.ssh.port, member.ssh.user) == (22, "")
+        assert member.ssh.host_keys is HostKeys.AS_CONFIGURED
 
     def test_members_listen_on_their_address_and_on_loopback(self) -> None:
         member = load(SMALL).spec.members[1]

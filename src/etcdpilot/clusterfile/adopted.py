@@ -50,13 +50,12 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
     for key, value in only_for_these(hosts).items():
         del hosts[key]
         places = [{**place, key: value} for place in places]
-    ssh = {"identity": cluster.identity} if cluster.identity else {}
-    ssh["host-keys"] = "accept-new" if cluster.accept_new else "strict"
+    for_all = {**shared_login(cluster), **nested(hosts)}
     written: dict[str, Any] = {
         "name": cluster.name,
         "token": members[0].options.get("initial-cluster-token", DEFAULT_TOKEN),
         "etcd": {"version": cluster.version, **({"options": shared} if shared else {})},
-        "hosts": {"ssh": ssh, **nested(hosts)},
+        **({"hosts": for_all} if for_all else {}),
         "tls": {"mode": "off"},
     }
     if cluster.etcd_dir:
@@ -155,6 +154,12 @@ def files_of(member: FoundMember) -> dict[str, str]:
         if path:
             found[role.replace("_", "-")] = path
     return found
+
+
+def shared_login(cluster: AdoptedCluster) -> dict[str, Any]:
+    ssh = {"identity": cluster.identity} if cluster.identity else {}
+    ssh |= {"host-keys": "accept-new"} if cluster.accept_new else {}
+    return {"ssh": ssh} if ssh else {}
 
 
 def login_of(member: FoundMember) -> dict[str, Any]:

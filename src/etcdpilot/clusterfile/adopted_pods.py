@@ -6,7 +6,7 @@ from typing import Any
 
 import yaml
 
-from etcdpilot.clusterfile.adopted import login_of, nested, split, urls_of
+from etcdpilot.clusterfile.adopted import login_of, nested, shared_login, split, urls_of
 from etcdpilot.clusterfile.kubeadm import TLS_DIRECTORY
 from etcdpilot.clusterfile.write import SCHEMA_LINE
 from etcdpilot.model.advice import Command, Remedy, mention
@@ -33,13 +33,11 @@ def pods_file(cluster: AdoptedCluster) -> str:
 def document(cluster: AdoptedCluster, certificates: str) -> dict[str, Any]:
     members = cluster.members
     shared, own = split([{} if x.data == USUAL_DATA else {"paths.data": x.data} for x in members])
-    ssh = {"identity": cluster.identity} if cluster.identity else {}
-    ssh["host-keys"] = "accept-new" if cluster.accept_new else "strict"
     source = {"source": {"directory": cluster.etcd_dir}} if cluster.etcd_dir else {}
     return {
         "name": cluster.name,
         "etcd": {"version": cluster.version, **source},
-        "hosts": {"kind": "kubeadm", "ssh": ssh, **nested(shared)},
+        "hosts": {"kind": "kubeadm", **shared_login(cluster), **nested(shared)},
         **({} if certificates == TLS_DIRECTORY else {"tls": {"directory": certificates}}),
         "members": [
             {**login_of(member), **advertised(member), **nested(place)}

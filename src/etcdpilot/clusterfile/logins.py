@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.clusterfile.sections import SshSection
+from etcdpilot.model.spec.logins import HostKeys
 
 Document = dict[str, Any]
 
@@ -17,7 +18,7 @@ def fill_ssh(own: SshSection, shared: SshSection, folder: str) -> Document:
         "user": own.user or shared.user or "",
         "port": own.port or shared.port or 22,
         "identity": absolute_path(folder, identity) if identity else "",
-        "host_keys": own.host_keys or shared.host_keys or "strict",
+        "host_keys": own.host_keys or shared.host_keys or HostKeys.AS_CONFIGURED.value,
         "jump": own.jump or shared.jump or "",
     }
 

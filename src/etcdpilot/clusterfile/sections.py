@@ -151,9 +151,8 @@ class SshSection(Section):
     port: Port | None = optional("SSH port. Default: as in ~/.ssh/config, or 22.")
     identity: LocalPath | None = optional("Private key.")
     host_keys: Literal["strict", "accept-new"] | None = optional(
-        "strict: the key of a host must be in known_hosts, unless ~/.ssh/config says accept-new. "
-        "accept-new: keys of new hosts are accepted and recorded.",
-        "strict",
+        "strict: the key of a host must be in known_hosts. accept-new: keys of new hosts are accepted "
+        "and recorded. Default: accept-new if ~/.ssh/config says so, otherwise strict."
     )
     jump: Jump | None = optional(
         "Jump hosts, as in ProxyJump: user@host:port, separated by commas."

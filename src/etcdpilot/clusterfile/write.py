@@ -267,15 +267,12 @@ def _source(etcd_dir: str) -> str:
 
 
 def _ssh(user: str, identity: str, accept_new: bool) -> str:
-    keys = {"user": user, "identity": identity}
+    keys = {"user": user, "identity": identity, "host-keys": "accept-new" if accept_new else ""}
     lines = [f"{key}: {plain_or_quoted(value)}" for key, value in keys.items() if value]
-    lines.append(f"host-keys: {'accept-new' if accept_new else 'strict'}")
-    note = (
-        "With accept-new, the keys of new hosts are recorded"
-        if accept_new
-        else "With strict, hosts must be in known_hosts"
-    )
-    return f"  # ~/.ssh/config is used. {note}.\n  ssh: {{{', '.join(lines)}}}"
+    note = "  # ~/.ssh/config and known_hosts are used."
+    if accept_new:
+        note = "  # ~/.ssh/config is used. With accept-new, the keys of new hosts are recorded."
+    return f"{note}\n  ssh: {{{', '.join(lines)}}}" if lines else note
 
 
 def _member(member: HostArgument) -> str:

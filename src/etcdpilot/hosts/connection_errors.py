@@ -7,7 +7,7 @@ import socket
 
 import asyncssh
 
-from etcdpilot.hosts.host_keys import KeyChanged
+from etcdpilot.hosts.host_keys import KeyChanged, OnlyKnownKeys
 from etcdpilot.hosts.identities import PASSPHRASE
 from etcdpilot.hosts.login import CONNECT_SECONDS, NoAnswerInTime, SshLogin
 from etcdpilot.hosts.ssh_config import UnreadableSshConfig
@@ -66,6 +66,16 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
                 f"Its host key differs from the one in {error.file}. It was reinstalled, or someone intercepts the connection.",
                 "If it was reinstalled: "
                 + Command.shell("ssh-keygen -R {} -f {}", error.name, error.file),
+            )
+        case OnlyKnownKeys():
+            return (
+                "Its host key is not in known_hosts. `host-keys: strict` overrides `StrictHostKeyChecking "
+                "accept-new` of your SSH configuration.",
+                Remedy(
+                    "Log in once by hand, which records the key:",
+                    ssh_line(login),
+                    "Or let the SSH configuration decide: remove `host-keys: strict` from the cluster file.",
+                ),
             )
         case asyncssh.HostKeyNotVerifiable():
             return (

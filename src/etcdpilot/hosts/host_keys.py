@@ -1,5 +1,5 @@
-"""Accepts host keys that are in known_hosts and, if the cluster file or ~/.ssh/config allows it,
-those of new hosts."""
+"""Accepts host keys that are in known_hosts and, if the cluster file allows it, those of new hosts.
+If the cluster file says nothing about that, ~/.ssh/config decides."""
 
 from __future__ import annotations
 
@@ -27,6 +27,10 @@ class KeyChanged(Exception):
         self.name, self.file = name, file
 
 
+class OnlyKnownKeys(asyncssh.HostKeyNotVerifiable):
+    """`ssh` would accept the key of this new host, but the cluster file forbids that."""
+
+
 class Trust(asyncssh.SSHClient):
     """Decides about a key that is not in known_hosts. A key that has changed is never accepted.
 
@@ -42,8 +46,10 @@ class Trust(asyncssh.SSHClient):
         self.name, self.file = f"[{host}]:{port}" if port else host, users[0]
         self.known_keys = known_hosts([*users, *systems]).match(host, "", port)
         self.changed = False
-        self._accepts_new = (
-            keys is HostKeys.ACCEPT_NEW or settings.get("stricthostkeychecking") == "accept-new"
+        ssh_accepts = settings.get("stricthostkeychecking") == "accept-new"
+        self.overrides_config = ssh_accepts and keys is HostKeys.STRICT
+        self._accepts_new = keys is HostKeys.ACCEPT_NEW or (
+            ssh_accepts and not self.overrides_config
         )
 
     @property

@@ -20,7 +20,7 @@ from asyncssh.kex import get_kex_algs
 from asyncssh.mac import get_mac_algs
 from asyncssh.public_key import get_certificate_algs, get_public_key_algs
 
-from etcdpilot.hosts.host_keys import KeyChanged, Trust
+from etcdpilot.hosts.host_keys import KeyChanged, OnlyKnownKeys, Trust
 from etcdpilot.hosts.identities import offered_keys
 from etcdpilot.hosts.ssh_config import (
     SshSettings,
@@ -53,7 +53,7 @@ class SshLogin:
     user: str = ""
     port: int = SSH_PORT
     identity: str = ""
-    keys: HostKeys = HostKeys.STRICT
+    keys: HostKeys = HostKeys.AS_CONFIGURED
     jump: str = ""
     has_file: bool = True  # False: the settings come from the command line
 
@@ -175,6 +175,8 @@ async def connected(
         except asyncssh.HostKeyNotVerifiable as error:
             if trust.changed:
                 raise KeyChanged(trust.name, trust.file) from error
+            if trust.overrides_config:
+                raise OnlyKnownKeys(error.reason) from error
             raise
 
 

@@ -152,7 +152,7 @@ def logins_of(hosts: Sequence[str]) -> list[HostArgument]:
 
 @asynccontextmanager
 async def logged_in(logins: Sequence[HostArgument], asked: AdoptionOptions) -> AsyncIterator[Hosts]:
-    keys = HostKeys.ACCEPT_NEW if asked.accept_new else HostKeys.STRICT
+    keys = HostKeys.ACCEPT_NEW if asked.accept_new else HostKeys.AS_CONFIGURED
     hosts = {
         each: SshHost(
             each.host,

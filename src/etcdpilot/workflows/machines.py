@@ -13,6 +13,7 @@ from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.logins import HostKeys
 from etcdpilot.rendering import first_release
 from etcdpilot.state.declaring import Record
 from etcdpilot.state.directory import LockedState, StateFolder
@@ -190,5 +191,9 @@ def note_newcomers(wanted: ClusterSpec, state: LockedState) -> None:
 
 
 def document_of(member: MemberSpec) -> dict[str, Any]:
+    """Earlier releases know only two values of `host_keys`. A recorded host was logged in to, so
+    its key is known."""
+    if member.ssh.host_keys is HostKeys.AS_CONFIGURED:
+        member = replace(member, ssh=replace(member.ssh, host_keys=HostKeys.STRICT))
     document: dict[str, Any] = encode(member, tagged=False)
     return document

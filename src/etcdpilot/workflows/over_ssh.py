@@ -61,7 +61,7 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
     """Within the block, connections to etcd go through the hosts. `endpoints`: as the hosts see
     them, in place of those that are found. HostFailed if no host can be read, SpecError if none has
     an etcd."""
-    keys = HostKeys.ACCEPT_NEW if asked.accept_new else HostKeys.STRICT
+    keys = HostKeys.ACCEPT_NEW if asked.accept_new else HostKeys.AS_CONFIGURED
     logins = [
         SshLogin(x.host, x.user, x.port or SSH_PORT, asked.identity, keys, has_file=False)
         for x in read_hosts(asked.hosts)

@@ -9,6 +9,7 @@ from etcdpilot.model.addresses import bracketed
 
 
 class HostKeys(Enum):
+    AS_CONFIGURED = "as-configured"  # strict, unless ~/.ssh/config says accept-new
     STRICT = "strict"
     ACCEPT_NEW = "accept-new"
 
