@@ -107,8 +107,7 @@ def wrong_clock(host: HostCheck, hosts: tuple[HostCheck, ...]) -> Iterator[Findi
             host.name,
             f"Its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the others.",
             "Certificates that are valid elsewhere can be refused there, and leases end at the wrong time.",
-            "Start time synchronisation on its host: "
-            + Command.shell("systemctl enable --now chrony"),
+            "Start time synchronisation on its host: " + Command.shell("timedatectl set-ntp true"),
         )
 
 

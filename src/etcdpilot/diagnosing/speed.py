@@ -204,7 +204,7 @@ def different_clocks(evidence: ClusterEvidence) -> Iterator[Finding]:
                 f"Its clock is {abs(ahead - middle):.0f} s {'ahead of' if ahead > middle else 'behind'} the others.",
                 "New certificates are refused on a machine whose clock is behind, and leases end at the wrong time.",
                 "Start time synchronisation on its host: "
-                + Command.shell("systemctl enable --now chrony"),
+                + Command.shell("timedatectl set-ntp true"),
             )
 
 

@@ -1,12 +1,14 @@
 """The script that collects all facts about a host in one round trip, and the parser of its output.
 
-It prints pairs of a word and a value, each ended by a NUL, and at the end the output of `sha256sum
--z`. Values that can contain a NUL are in base64. It uses `ip` if that exists.
+It prints pairs of a word and a value, each ended by a NUL, and at the end the output of
+`sha256sum`, whose -z needs coreutils 8.30. Values that can contain a NUL are in base64. It uses
+`ip` if that exists.
 """
 
 from __future__ import annotations
 
 import base64
+import re
 import stat
 from collections import defaultdict
 
@@ -137,7 +139,7 @@ for number in $texts; do
 done
 stat -L --printf 'file\0%f %s %.Y %U %n\0' -- "$@" 2>/dev/null
 say sums ''
-sha256sum -z -- "$@" 2>/dev/null
+sha256sum -- "$@" 2>/dev/null
 exit 0
 """
 ).replace("@PROPERTIES@", PROPERTIES).replace("@STACK@", STACK)
@@ -203,8 +205,16 @@ def pairs(printed: bytes) -> tuple[FactLists, dict[str, str]]:
         at += 2
     if not facts["service"] or not facts["machine"]:
         raise ValueError("its answer is not complete")
-    lines = (token.partition("  ") for token in tokens[at + 2 :] if token)
-    return facts, {path: digest for digest, _, path in lines}
+    lines = (line for token in tokens[at + 2 :] for line in token.split("\n") if line)
+    return facts, dict(map(path_and_digest, lines))
+
+
+def path_and_digest(line: str) -> tuple[str, str]:
+    """sha256sum begins a line with a backslash if it has escaped the path."""
+    digest, _, path = line.partition("  ")
+    if digest.startswith("\\"):
+        path = re.sub(r"\\(.)", lambda found: {"n": "\n", "r": "\r"}.get(found[1], found[1]), path)
+    return path, digest.removeprefix("\\")
 
 
 def machine(facts: FactLists) -> Machine:

@@ -16,7 +16,7 @@ MAKE_USER = r"""
 make_user() {
     [ -n "$1" ] && ! id -u -- "$1" >/dev/null 2>&1 || return 0
     case $1 in *[!A-Za-z0-9_-]*) echo "$1 is not a valid name for a system user" >&2; return 1 ;; esac
-    if command -v systemd-sysusers >/dev/null; then
+    if systemd-sysusers --help 2>/dev/null | grep -q -e --inline; then # since systemd 238
         systemd-sysusers --inline "u $1 - \"etcd\" /"
     else
         useradd --system --user-group --no-create-home --home-dir / --shell /sbin/nologin --comment etcd -- "$1"

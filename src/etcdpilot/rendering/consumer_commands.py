@@ -27,10 +27,19 @@ fi"""
 
 # `stays_connected` succeeds if one of $pids keeps a connection to one of the endpoints for two
 # seconds. If one side rejects the certificate of the other, the connection ends at once.
-CONNECTIONS = r"""need_ss() {{
-    command -v ss >/dev/null || {{ echo 'ss is missing: install iproute2, or write a check: in the cluster file'; exit 1; }}
+# Without ss, only the ports are compared, because /proc has the addresses in hex.
+CONNECTIONS = r"""connections_in_proc() {{
+    for pid in $pids; do
+        sockets=$(readlink -- "/proc/$pid/fd/"*)
+        cat "/proc/$pid/net/tcp" "/proc/$pid/net/tcp6" | while read -r _ own peer state _ _ _ _ _ inode _; do
+            [ "$state" = 01 ] || continue
+            case "$members " in *":$((0x${{peer##*:}})) "*) ;; *) continue ;; esac
+            case $sockets in *"socket:[$inode]"*) echo "$own $peer" ;; esac
+        done
+    done 2>/dev/null
 }}
 connections() {{
+    command -v ss >/dev/null || {{ connections_in_proc; return; }}
     ss -tnp | tr -d '[]' | sed -n 's/::ffff://g; /^ESTAB/p' | while read -r _ _ _ own peer users; do
         case " $members " in *" $peer "*) ;; *) continue ;; esac
         for pid in $pids; do
@@ -39,7 +48,6 @@ connections() {{
     done
 }}
 stays_connected() {{
-    need_ss
     members=
     set -- {endpoints}
     while [ "$#" -gt 0 ]; do
@@ -106,9 +114,8 @@ FLANNEL_LEASE = """\
 
 # CoreDNS asks etcd for a name that is not in its cache, and answers SERVFAIL (2) if that fails.
 # With `fallthrough`, the answer is that of another plugin. Only bash can send UDP by itself.
-COREDNS_QUESTION = r"""need_ss
-for pid in $pids; do
-    command -v bash >/dev/null || break
+COREDNS_QUESTION = r"""for pid in $pids; do
+    command -v bash >/dev/null && command -v ss >/dev/null || break
     for place in $(ss -ulnp | grep -F "pid=$pid," | tr -d '[]' | tr -s ' ' | cut -d ' ' -f 4); do
         host=${{place%:*}} name=etcdpilot-$(printf %010d $$)
         case $host in '*' | 0.0.0.0 | ::) host=127.0.0.1 ;; esac

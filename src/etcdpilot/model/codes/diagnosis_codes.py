@@ -365,7 +365,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "A clock is wrong",
         "The clock of this host differs from those of the other members.",
         "New certificates are refused, and leases end too early or too late after an election.",
-        "Switch on time synchronisation: " + Command.shell("systemctl enable --now chrony") + ".",
+        "Switch on time synchronisation: " + Command.shell("timedatectl set-ntp true") + ".",
     ),
     "HOST-002": Explanation(
         "etcd has too many open files",

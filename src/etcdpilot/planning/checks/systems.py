@@ -11,9 +11,9 @@ from etcdpilot.model.state.observation import Machine
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step
 
-# That of RHEL 8. The unit needs its `SystemCallFilter=@system-service`. Older distributions also
-# have a coreutils without `sha256sum -z`, so that the files of their hosts cannot be compared.
-OLDEST_SYSTEMD = 239
+OLDEST_SYSTEMD = 230  # has `systemctl show --value`
+# Older ones skip `SystemCallFilter=@system-service`, and then allow etcd almost no system call.
+OLDEST_FOR_SANDBOX = 239
 PACKAGES = {"namei": "util-linux", "useradd": "shadow-utils (or passwd)"}
 NEEDING = Trait.INSTALLS | Trait.STARTS | Trait.RESTARTS
 
@@ -39,7 +39,7 @@ def unfit_system_refusals(inputs: PlanningInput, members: Collection[str]) -> It
     for version, names in grouped(inputs, members, too_old):
         yield Refusal(
             f"The systemd of {listed(names)} is too old: it is {version}, and etcdpilot needs {OLDEST_SYSTEMD}.",
-            "CentOS 7, RHEL 7, Amazon Linux 2 and Ubuntu 18.04 have such an old one.",
+            "CentOS 7, RHEL 7, Amazon Linux 2 and Ubuntu 16.04 have such an old one.",
             Remedy(
                 "Use hosts with RHEL 8, Amazon Linux 2023, Debian 10, Ubuntu 20.04, SLES 15 SP3 or newer. If etcd "
                 "already runs on the old ones, save its data, and restore it on the new ones:",
@@ -47,12 +47,31 @@ def unfit_system_refusals(inputs: PlanningInput, members: Collection[str]) -> It
             ),
             members=names,
         )
+    yield from sandbox_refusals(inputs, members)
     for lacking, names in grouped(inputs, members, lambda machine: " ".join(machine.lacks)):
         packages = dict.fromkeys(PACKAGES.get(each, "coreutils") for each in lacking.split())
         yield Refusal(
             f"Programs are missing on {listed(names)}: {listed(tuple(lacking.split()))}.",
             "etcdpilot needs them to install and change a member.",
             f"Install {listed(tuple(packages))} there, and run this again.",
+            members=names,
+        )
+
+
+def sandbox_refusals(inputs: PlanningInput, members: Collection[str]) -> Iterator[Refusal]:
+    def too_old(machine: Machine) -> str:
+        is_old = OLDEST_SYSTEMD <= machine.systemd < OLDEST_FOR_SANDBOX
+        return str(machine.systemd) if is_old else ""
+
+    if inputs.wanted.abilities.follows_manager:
+        return  # no unit is written
+    sandboxed = {each.name for each in inputs.wanted.members if each.service.sandbox}
+    for version, names in grouped(inputs, sandboxed.intersection(members), too_old):
+        yield Refusal(
+            f"The systemd of {listed(names)} is too old for the sandbox: it is {version}, and the "
+            f"sandbox needs {OLDEST_FOR_SANDBOX}.",
+            "etcd would not start with the filter of system calls in its unit.",
+            "Write `sandbox: false` below hosts.service in the cluster file, and run this again.",
             members=names,
         )
 
