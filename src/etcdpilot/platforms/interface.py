@@ -150,6 +150,10 @@ class Platform(ABC):
     ) -> Iterator[Refusal]:
         """It has no marker, but is installed in a way that `remove` does not reach."""
 
+    def is_sandboxed(self, member: MemberSpec) -> bool:
+        """Whether its service files have the restrictions of systemd."""
+        return False
+
     def place_warnings(self, member: MemberSpec, host: HostObservation) -> Iterator[Advice]:
         """What the cluster file asks for, but no step can give to this member."""
         return iter(())

@@ -22,6 +22,9 @@ class StaticPods(SystemdServices):
     def service_files(self, member: MemberSpec, options: Options) -> tuple[FileSpec, ...]:
         return ()
 
+    def is_sandboxed(self, member: MemberSpec) -> bool:
+        return False
+
     def present_data_place(self, member: MemberSpec, host: HostObservation) -> str:
         return ""
 

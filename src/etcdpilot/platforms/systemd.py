@@ -43,6 +43,9 @@ class SystemdServices(HostPlatform):
             service,
         )
 
+    def is_sandboxed(self, member: MemberSpec) -> bool:
+        return member.service.sandbox
+
     def backup_timer(self, member: MemberSpec) -> BackupTimer:
         return BackupTimer(
             name=f"{timer_unit(member)}.timer",

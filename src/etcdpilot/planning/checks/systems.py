@@ -10,6 +10,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import Machine
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step
+from etcdpilot.platforms.choosing import platform_of
 
 OLDEST_SYSTEMD = 230  # has `systemctl show --value`
 # Older ones skip `SystemCallFilter=@system-service`, and then allow etcd almost no system call.
@@ -63,9 +64,8 @@ def sandbox_refusals(inputs: PlanningInput, members: Collection[str]) -> Iterato
         is_old = OLDEST_SYSTEMD <= machine.systemd < OLDEST_FOR_SANDBOX
         return str(machine.systemd) if is_old else ""
 
-    if inputs.wanted.abilities.follows_manager:
-        return  # no unit is written
-    sandboxed = {each.name for each in inputs.wanted.members if each.service.sandbox}
+    platform = platform_of(inputs.wanted)
+    sandboxed = {each.name for each in inputs.wanted.members if platform.is_sandboxed(each)}
     for version, names in grouped(inputs, sandboxed.intersection(members), too_old):
         yield Refusal(
             f"The systemd of {listed(names)} is too old for the sandbox: it is {version}, and the "
