@@ -47,7 +47,7 @@ class Held:
         return self._kept.over
 
 
-class Claim:
+class LockClaim:
     """One client's place in the queue for a lock."""
 
     def __init__(self, client: CoreClient, name: str, value: str | bytes, ttl: int) -> None:
@@ -217,13 +217,13 @@ class Lock:
     ) -> None:
         self._client, self._name, self._value = client, name, value
         self._ttl, self._wait = ttl, wait
-        self._claim: Claim | None = None
+        self._claim: LockClaim | None = None
         self._block: CancelWhen | None = None
 
     async def __aenter__(self) -> Held:
         if self._claim is not None:
             raise RuntimeError(f"this lock is in use; make another: client.lock({self._name!r})")
-        self._claim = claim = Claim(self._client, self._name, self._value, self._ttl)
+        self._claim = claim = LockClaim(self._client, self._name, self._value, self._ttl)
         try:
             held = await claim.acquire(self._wait)
         except BaseException:

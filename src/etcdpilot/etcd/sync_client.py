@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, Ty
 from etcdpilot.etcd.asyncio_client import Client
 from etcdpilot.etcd.auth import Auth
 from etcdpilot.etcd.channels import Tls
-from etcdpilot.etcd.claims import CancelWhen, Claim, Held, lock_lost
+from etcdpilot.etcd.claims import CancelWhen, Held, LockClaim, lock_lost
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.etcd.cluster import Cluster
 from etcdpilot.etcd.copies import Mirror
@@ -401,7 +401,7 @@ class SyncClient(SyncPart):
         thread's calls of this client, and the end of the block, raise Lost. Long work without calls
         must look at `held.lost`. The rest is as for `Client.lock`.
         """
-        claim = Claim(self._wrapped, name, value, ttl)
+        claim = LockClaim(self._wrapped, name, value, ttl)
         held = self._worker.run(claim.acquire(wait))
         locks = self._worker.held  # the block may end in another thread
         locks.append(held)

@@ -186,7 +186,7 @@ class Fields:
         return made.__dataclass_fields__
 
 
-class Signature:
+class LazySignature:
     """The parameters of a class, for `help` and the like. Computed when somebody asks."""
 
     def __get__(self, instance: object, kind: Any) -> Any:
@@ -205,4 +205,4 @@ class Signature:
         return inspect.Signature(sorted(found, key=attrgetter("kind")))
 
 
-FIELDS, SIGNATURE = Fields(), Signature()
+FIELDS, SIGNATURE = Fields(), LazySignature()
