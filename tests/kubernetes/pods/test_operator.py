@@ -225,6 +225,8 @@ def test_a_restore_waits_for_its_digest_and_the_digest_works_only_once(demo: Ope
 @only_long
 def test_the_recovery_of_a_lost_quorum_is_proposed_and_waits(demo: Operated):
     cluster = demo.status["clusterID"]
+    with_shell = demo.namespace.playground.etcd_image("3.5", with_shell=True)
+    demo.change(hosts={"kubernetes": {"tools-image": with_shell}})  # the operator's has none here
     demo.annotate("paused", "true")
     demo.wait("the pause", lambda: demo.status.get("phase") == "Paused")
     demo.lose_volume("etcd-0")
