@@ -129,8 +129,11 @@ def laptop_pod(namespace: Namespace, file: str) -> Iterator[dict]:
     container = {
         "name": "it",
         "image": namespace.playground.image(),
-        "command": ["python3", "-c", "import signal; signal.pause()"],
-        "env": [{"name": "HOME", "value": "/tmp"}],
+        "command": ["python", "-c", "import signal; signal.pause()"],
+        "env": [
+            {"name": "HOME", "value": "/work"},
+            {"name": "ETCDPILOT_SAFE_DIRECTORIES", "value": "/file:/work"},
+        ],
         "volumeMounts": [{"name": x, "mountPath": f"/{x}"} for x in ("file", "work", "tmp")],
         "securityContext": RESTRICTED,
     }
