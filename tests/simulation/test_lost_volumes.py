@@ -52,10 +52,10 @@ def test_nothing_is_replaced_without_a_quorum(begin):
     assert "nothing to repair" in repair(user).text
 
 
-@pytest.mark.parametrize("moment", [3, 6])
-def test_the_next_run_finishes_an_interrupted_replacement(begin, moment):
+def test_the_next_run_finishes_an_interrupted_replacement(begin):
+    """Runs that only look end before their sixth write."""
     user = with_policy(begin, "replace")
     fault(user, "wipe", 1)
-    assert any(repair(user, 1, killed_at=moment).code == KILLED for _ in range(4))
+    assert any(repair(user, 1, killed_at=6).code == KILLED for _ in range(4))
     assert repair(user, 1).code == 0, user.transcript[-1]
     assert len(voters(user)) == len(user.world.processes) == 3
