@@ -265,6 +265,7 @@ IN_PODS: dict[str, Any] = {
     "name": "prod",
     "etcd": {"version": "3.6.14"},
     "members": "3",
+    "backup": {"store": "s3://bucket/etcd", "secret": "s3-login", "stream": {"keep": "2d"}},
     "hosts": {
         "kind": "kubernetes",
         "kubernetes": {
@@ -295,6 +296,7 @@ IN_PODS: dict[str, Any] = {
             "labels": {"team": "storage"},
             "run-as": "1000",
             "cluster-domain": "cluster.example",
+            "resource": "0c1f.3",
         },
     },
     "consumers": [
@@ -306,6 +308,8 @@ IN_PODS: dict[str, Any] = {
         }
     ],
 }
+
+SECRETS = {"server": "prod-server", "peer": "prod-peer", "operator": "prod-root"}
 
 # No field needs any of these values. They could break out of quotes, of a line or of a directory,
 # or hide something from the reader.
@@ -371,6 +375,7 @@ def samples() -> Iterator[dict[str, Any]]:
     for path, value in OTHER_WAYS:
         yield with_value(path, value)
     yield IN_PODS
+    yield {**IN_PODS, "tls": {"secrets": SECRETS}, "consumers": []}
 
 
 def every_leaf() -> Iterator[tuple[dict[str, Any], Path]]:
@@ -392,13 +397,19 @@ def text_of(document: Any) -> str:
 OF_COMPANIES = str.maketrans("", "", "&'()")
 
 
+def without_derived_end(access: str, start: str, end: str) -> list[str]:
+    """The end of a prefix has the next character, which may be any."""
+    of_prefix = start[:-1] + chr(ord(start[-1]) + 1) if start else ""
+    return [part for part in (access, start, "" if end == of_prefix else end) if part != "\0"]
+
+
 def texts(value: Any) -> Iterator[str]:
     match value:
         case dict():
             for key, inner in value.items():
                 yield key
                 if key == "grants":  # etcd writes "\0" for a range without an end
-                    inner = [[part for part in grant if part != "\0"] for grant in inner]
+                    inner = [without_derived_end(*grant) for grant in inner]
                 if key == "parts":
                     inner = [[part, text.translate(OF_COMPANIES)] for part, text in inner]
                 yield from texts(inner)

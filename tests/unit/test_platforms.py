@@ -17,6 +17,7 @@ from etcdpilot.model.steps.steps import (
     StartMembers,
     StopAndDisable,
 )
+from etcdpilot.model.spec.pods import PodsSpec
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.platforms.choosing import platform_of
@@ -35,7 +36,8 @@ def steps(planned):
 
 
 def on(kind, inputs):
-    return replace(inputs, wanted=replace(inputs.wanted, kind=kind))
+    pods = PodsSpec("etcd") if kind is HostKind.KUBERNETES else None
+    return replace(inputs, wanted=replace(inputs.wanted, kind=kind, pods=pods))
 
 
 @pytest.mark.parametrize(

@@ -85,7 +85,7 @@ def test_records_can_be_kept_in_a_store_without_files(tmp_path: Path):
             pass
     other = in_memory(tmp_path)
     with locked(other, "state import", NOW) as held:
-        import_state(held, "prod", files_of(json.loads(payload_of(state)), "file"), "file")
+        import_state(held, "prod", files_of(payload_of(state), "file"), "file")
     assert other.identity() == PROD and other.authorities() == ("peer-ca",)
     assert other.operator() == KeptPair("own", "own key")
     assert password_of(other, user) == password
@@ -105,7 +105,7 @@ def test_an_export_has_every_record_and_no_note(tmp_path: Path):
 @pytest.mark.parametrize("name", ["../ca.crt", "passwords/..", "passwords/a/b", "sizes.json"])
 def test_an_import_takes_only_declared_records(name: str):
     with pytest.raises(SpecError, match="does not belong in a state directory"):
-        files_of({name: ""}, "file")
+        files_of(json.dumps({name: ""}).encode(), "file")
 
 
 def test_an_import_learns_what_is_unfinished_and_keeps_a_pause_of_this_machine(tmp_path: Path):

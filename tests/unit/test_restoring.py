@@ -351,7 +351,7 @@ def test_a_restore_installs_its_programs_where_somebody_else_has_installed_etcd(
 def test_a_restore_warns_that_newer_writes_will_be_missing():
     warnings = plan(begun()).warnings
     assert any("only have the keys in s.db" in each for each in warnings)
-    assert any("etcdpilot kv export PREFIX --backup s.db" in each for each in warnings)
+    assert any("etcdpilot kv undo PREFIX --backup s.db --only-missing" in each for each in warnings)
     assert not any("only have the keys" in each for each in plan(begun(built=False)).warnings)
 
 

@@ -99,7 +99,7 @@ def test_a_lock_is_released_if_its_block_ends_in_another_thread(
         async def release(self) -> None:
             released.append(True)
 
-    monkeypatch.setattr(sync_client, "Claim", Claim)
+    monkeypatch.setattr(sync_client, "LockClaim", Claim)
     lock = SyncClient("http://127.0.0.1:1").lock("job")
     in_thread(lock.__enter__)
     in_thread(lambda: lock.__exit__(None, None, None))
