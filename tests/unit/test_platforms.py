@@ -11,13 +11,13 @@ from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.cluster import HostKind
+from etcdpilot.model.spec.pods import PodsSpec
 from etcdpilot.model.steps.steps import (
     EnableServices,
     InstallBinaries,
     StartMembers,
     StopAndDisable,
 )
-from etcdpilot.model.spec.pods import PodsSpec
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.down import stop_plan
 from etcdpilot.platforms.choosing import platform_of

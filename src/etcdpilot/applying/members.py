@@ -121,10 +121,10 @@ async def end_completed_downgrade(connection: ClusterConnection) -> None:
         targets or {(3, 5)}
     ):
         return
-    for _ in range(5):
+    for seconds in (1.0, 1.0, 2.0, 4.0, 8.0):  # a login over a slow way counts too
         try:
-            await connection.client().maintenance.cancel_downgrade(timeout=1.0)
-        except UnknownOutcome:
+            await connection.client().maintenance.cancel_downgrade(timeout=seconds)
+        except (UnknownOutcome, Unavailable):
             continue
         except Rejected:  # there is no downgrade
             return
