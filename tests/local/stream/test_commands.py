@@ -16,7 +16,6 @@ import pytest
 from etcdpilot.etcd.sync_client import SyncClient
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.extent import only_long
 from tests.local.kv.helping import Running, kv, run
 from tests.local.raw_etcd import found_binaries
 
@@ -60,7 +59,6 @@ def put(client: SyncClient, key: str, value: str) -> int:
     return client.put(key, value).header.revision
 
 
-@only_long
 @pytest.mark.timeout(1800)
 def test_record_through_faults_and_go_back(cluster: LocalCluster, tmp_path: Path) -> None:
     first, second = tmp_path / "first", tmp_path / "second"
