@@ -109,7 +109,7 @@ def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "HOST-003",
                 Severity.ERROR,
                 host.name,
-                f"systemd has restarted etcd {service.restarts} times.{because}",
+                f"etcd was restarted {service.restarts} times.{because}",
                 "It ends by itself again and again.",
                 host.todo or ("Look at its log: " + host.log if host.log else "Look at its log."),
             )

@@ -375,7 +375,7 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "HOST-003": Explanation(
         "etcd ends again and again",
-        "systemd has restarted the service several times.",
+        "systemd or the kubelet has restarted etcd several times.",
         "Each time the member is missing until it has caught up.",
         "The message names the cause if the log contains it. Otherwise look at the log: "
         + Command.shell("journalctl -u etcd")
