@@ -71,10 +71,10 @@ async def still_running(names: tuple[str, ...], context: StepContext) -> tuple[s
 
 async def start_all(names: tuple[str, ...], context: StepContext) -> None:
     """All at once, except on a first start, where one member must listen before the others
-    start."""
+    start. A pod takes too long to be waited for."""
     first, *others = in_order_of_asking(names, context)
     await context.driver(first).start()
-    if others and not context.recorded.formed:
+    if others and not context.recorded.formed and context.wanted.pods is None:
         await listens(first, context)
     await gather_all(*(context.driver(name).start() for name in others))
 
