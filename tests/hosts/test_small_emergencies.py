@@ -16,7 +16,7 @@ from tests.hosts.site import ETCD, Site, pid
 from tests.hosts.test_adopting_broken import Tutorial
 
 pytestmark = pytest.mark.timeout(400)
-SECOND = "10.77.0.201"
+SECOND = "10.77.0.221"  # no other test uses it: addresses and ARP entries outlive a reset
 
 
 def locked_out(lab, folder, members):
