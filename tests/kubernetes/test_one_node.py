@@ -12,7 +12,7 @@ import pytest
 from etcdpilot.pki.reading import read_certificate
 from lab.kubernetes.cluster import PATIENCE, Kubeadm
 from lab.kubernetes.machine_settings import changed_since
-from lab.probes import until
+from lab.probes import happens, until
 from lab.site import Site
 from tests.extent import only_long
 from tests.kubernetes.nodes import (
@@ -232,6 +232,8 @@ def test_expired_certificates_are_rescued_with_their_names(
 
     assert "kube-root-ca.crt" in config_maps(node) and names() == before
     assert "<invalid>" not in node.output_of("kubeadm certs check-expiration")
+    # If etcd was not restarted, its gateway connects again after a pause of up to two minutes.
+    happens(lambda: not problems_in(site.json_output("doctor")), 150)
     assert problems_in(site.json_output("doctor")) == []
 
 
