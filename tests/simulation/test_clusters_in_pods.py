@@ -46,3 +46,12 @@ def test_another_laptop_finishes_a_killed_command(begin):
     fault(user, "other laptop", 0)
     assert user.type("pki rotate-ca").code == 0
     assert why_unhealthy(user) == ""
+
+
+def test_empty_volumes_are_no_reason_to_accept_a_loss(begin):
+    user = begin(in_pods=True)
+    fault(user, "wipe", 0)
+    fault(user, "wipe", 1)
+    recovered = user.type("recover quorum")
+    assert recovered.code == 0, recovered.text
+    assert why_unhealthy(user) == ""

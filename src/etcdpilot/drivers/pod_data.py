@@ -33,7 +33,7 @@ from etcdpilot.hosts.restoring import LOG_BYTES, MARGIN
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.interface import CLAIM, POD, KubeApi, KubeObject
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -62,6 +62,7 @@ NEEDS_TOOLS = Remedy(
 # $1 the data directory. The database comes first, because its changes are in the log before.
 # A WAL file has 64 MB, mostly zeros, so gzip shortens the outage if the image has it.
 LIST = r"""
+[ -e "$1" ] || [ ! -x "${1%/*}" ] || exit 0
 cd -- "$1" || exit
 for file in member/snap/db member/snap/*.snap member/snap/*.snap.db member/wal/*.wal; do
     [ ! -f "$file" ] || [ -L "$file" ] || echo "$file"
@@ -182,7 +183,10 @@ class PodData:
             try:
                 listing = self.helpers.run(name, ("sh", "-c", LIST, "sh", data), COPYING)
                 files = (await asyncio.wait_for(listing, STALLED_SECONDS)).stdout.split()
-                for file in filter(KEPT.fullmatch, map(os.fsdecode, files)):
+                if not (kept := list(filter(KEPT.fullmatch, map(os.fsdecode, files)))):
+                    whose = self.member.name
+                    raise VolumeIsEmpty(whose, f"The volume of {whose} has no data.")
+                for file in kept:
                     await self._fetch(name, f"{data}/{file}", into / file, b"gzip" in files)
             except (TimeoutError, zlib.error) as error:
                 raise self.helpers.failed(COPYING, f"{str(error) or 'It has stalled'}.") from None

@@ -131,6 +131,10 @@ class HostFailed(EtcdpilotError):
         self.host = host
 
 
+class VolumeIsEmpty(HostFailed):
+    """The volume of a member was read, and has neither a database nor a WAL."""
+
+
 class InternalError(EtcdpilotError):
     """A bug in etcdpilot."""
 

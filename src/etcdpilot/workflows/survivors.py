@@ -36,7 +36,7 @@ from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.libs.snapshot.values import Expected
-from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports.survivors import Survivor, loses_least, losses, may_be_base
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -121,13 +121,16 @@ class SurvivorCollector:
         try:
             self.found.append(survivor := await self.from_copy(name))
             is_complete = not any(losses(survivor, {name: self.logs[name]}))
+        except VolumeIsEmpty as error:  # like a host without data, it has no writes to lose
+            del self.logs[name]
+            self.failed[name], is_complete = error.what, False
         except EtcdpilotError as error:
             self.failed[name], is_complete = f"{error.what} {error.why}".strip(), False
             self.uncopied |= {name: error} if isinstance(error, HostFailed) else {}
             yield f"the copied data of {name} cannot be used: {error.what}"
         if is_complete and name in self.incomplete:
             await asyncio.to_thread(shutil.rmtree, self.incomplete.pop(name))
-        elif not is_complete and name in self.running:
+        elif not is_complete and name in self.running and name in self.logs:
             yield f"taking a snapshot of {name}, which is running"
             try:
                 self.offer(await self.from_snapshot(name))

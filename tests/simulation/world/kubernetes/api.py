@@ -143,7 +143,7 @@ class MemoryKube:
                     )
             case ("sh", "-c", script, _, _) if "member/wal" in script:
                 if (data := sandbox.volume.data) is None:
-                    return ExecOutcome(2, b"", b"sh: can't cd to the data directory")
+                    return ExecOutcome(0, b"", b"")
                 names = ("db", DAMAGED) if data.is_damaged else ("db",)
                 return ExecOutcome(0, " ".join(f"member/snap/{x}" for x in names).encode(), b"")
             case ("cat", path):  # the database contains the whole log
