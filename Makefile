@@ -32,7 +32,7 @@ test-unit: $(STAMP)     ## test without etcd, within a minute
 # Tests with real members often wait, so three files at a time keep two processors busy.
 # Tests on hosts run separately, because a thread that has entered the network of a host stays in it.
 # Those on Kubernetes share a cluster, which a failed test may leave broken.
-test-all: $(STAMP) lab  ## run all tests, as root also those on real hosts; takes half an hour
+test-all: $(STAMP) lab  ## run all tests, as root also those on real hosts; takes most of an hour
 	@$(PYTEST) -n 3 $(WITHOUT_HOSTS) && \
 	$(PYTEST) -n 3 tests/hosts && \
 	$(PYTEST) --exitfirst tests/kubernetes --ignore tests/kubernetes/pods && \
