@@ -15,9 +15,9 @@ from etcdpilot.cli.main import main
 from etcdpilot.etcd.errors import Denied, Failure
 from etcdpilot.etcd.txn import Get, Put
 from etcdpilot.features.keys.arguments import KeyCluster
-from etcdpilot.features.keys.changing import KeyImport
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import Header, RangeResult
+from etcdpilot.workflows.keys.changing import KeyImport
 
 
 @pytest.mark.parametrize(

@@ -15,8 +15,6 @@ from etcdpilot.console.documents import dump
 from etcdpilot.diagnosing.forecast import Forecast
 from etcdpilot.features.top.activity import activity
 from etcdpilot.features.top.command import document_of
-from etcdpilot.features.top.rates import View, view_of
-from etcdpilot.features.top.sampling import MemberSample, PrefixWrites, TopSample, WriteCounter
 from etcdpilot.features.top.screen import frame
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.events import Done, Started
@@ -26,6 +24,8 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import recorded
+from etcdpilot.workflows.live.rates import View, view_of
+from etcdpilot.workflows.live.sampling import MemberSample, PrefixWrites, TopSample, WriteCounter
 from tests.unit.doctor_evidence import MIB, NOW, metrics, status
 
 LATER = NOW + timedelta(seconds=10)

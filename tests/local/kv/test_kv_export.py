@@ -24,9 +24,9 @@ from etcdpilot.backups.export_lines import (
     write_line,
 )
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.features.keys.changing import Imported, KeyImport
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.testing.local_cluster import LocalCluster
+from etcdpilot.workflows.keys.changing import Imported, KeyImport
 from tests.extent import LONG
 from tests.local.kv.helping import call_with_client, command, delete_all_keys, environment, kv, run
 

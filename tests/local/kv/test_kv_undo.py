@@ -14,8 +14,8 @@ import pytest
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Failure, UnknownOutcome
 from etcdpilot.etcd.txn import Put
-from etcdpilot.features.keys.undoing import KeyUndo, plan_undo
 from etcdpilot.testing.local_cluster import LocalCluster
+from etcdpilot.workflows.keys.undoing import KeyUndo, plan_undo
 from tests.local.kv.helping import kv, run
 
 pytestmark = pytest.mark.local

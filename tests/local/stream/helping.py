@@ -19,13 +19,13 @@ from etcdpilot.backups.stream.rebuilding import rebuilt
 from etcdpilot.backups.stream.recorder import Pace
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig
-from etcdpilot.features.keys.backup_keys import sorted_keys
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
+from etcdpilot.workflows.keys.backup_keys import sorted_keys
 from etcdpilot.workflows.opening import open_external
 from etcdpilot.workflows.recorded_changes import chains_in
 from etcdpilot.workflows.streaming import record

@@ -144,7 +144,7 @@ def put(
     if_revision: int | None,
 ) -> None:
     """Write a key. Without VALUE, the value is read from standard input."""
-    from etcdpilot.features.keys.changing import put as write
+    from etcdpilot.workflows.keys.changing import put as write
 
     if not words or not words[0]:
         raise SpecError("The argument KEY is missing.", remedy=Remedy(Command("kv put KEY VALUE")))
@@ -371,7 +371,7 @@ def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
 
 async def put_network(where: KeyCluster, key: str, raw: bytes) -> tuple[int, bool]:
     from etcdpilot.etcd.v2_api import put_v2
-    from etcdpilot.features.keys.changing import put as write
+    from etcdpilot.workflows.keys.changing import put as write
 
     async with where.connection() as connection:
         header = await write(connection.client(), key.encode(), raw)

@@ -84,7 +84,7 @@ async def export_cluster(where: KeyCluster, prefix: bytes, revision: int) -> Non
 
 
 async def export_past(past: PastState, prefix: bytes, revision: int) -> None:
-    from etcdpilot.features.keys.backup_keys import lines_of_backup
+    from etcdpilot.workflows.keys.backup_keys import lines_of_backup
 
     if offline := await past.outside_etcd(revision):
         async with offline.database() as database:
@@ -178,9 +178,9 @@ async def write_import(
     leases: bool,
     quiet: bool,
 ) -> Any:
-    from etcdpilot.features.keys.changing import KeyImport
     from etcdpilot.features.keys.export_files import Exports, lines_of
     from etcdpilot.features.keys.views import Counter
+    from etcdpilot.workflows.keys.changing import KeyImport
 
     counter, exports = Counter(quiet), Exports()
     async with where.client() as client:
@@ -225,9 +225,9 @@ def diff(where: KeyCluster, output: str, names: tuple[str, ...], exit_code: bool
 
 async def show_diff(where: KeyCluster, before: str, after: str, output: str) -> bool:
     from etcdpilot.features.keys import views
-    from etcdpilot.features.keys.differences import DifferenceKind, differences
     from etcdpilot.features.keys.export_files import is_export, pairs_of
     from etcdpilot.features.keys.reading import pairs_below
+    from etcdpilot.workflows.keys.differences import DifferenceKind, differences
 
     counts = dict.fromkeys(DifferenceKind, 0)
     async with where.client() as client:

@@ -107,8 +107,8 @@ async def keys_then(past: PastState, wanted: KeySelection) -> AsyncIterator[KeyP
 
 
 def page_of(database: BoltFile, wanted: KeySelection) -> KeyPage:
-    from etcdpilot.features.keys.backup_keys import sorted_keys
     from etcdpilot.libs.snapshot.mvcc import read_revisions
+    from etcdpilot.workflows.keys.backup_keys import sorted_keys
 
     found = sorted_keys(database, wanted.key, wanted.revision)
     found = found if wanted.prefix else [each for each in found if each.key == wanted.key]

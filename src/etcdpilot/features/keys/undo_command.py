@@ -23,7 +23,7 @@ from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.features.keys.past import PastState
-    from etcdpilot.features.keys.undoing import KeyUndo, UndoPlan
+    from etcdpilot.workflows.keys.undoing import KeyUndo, UndoPlan
 
 MOST_SHOWN = 50
 EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to delete"}
@@ -105,7 +105,7 @@ async def carry_out(
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.past import keys_then
     from etcdpilot.features.keys.reading import KeySelection
-    from etcdpilot.features.keys.undoing import KeyUndo, plan_undo
+    from etcdpilot.workflows.keys.undoing import KeyUndo, plan_undo
 
     async def agree() -> None:
         if not past.where.yes:

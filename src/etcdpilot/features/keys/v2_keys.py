@@ -13,7 +13,6 @@ from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.endpoints import choose_cluster, opened
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.features.keys.arguments import KeyCluster
-from etcdpilot.features.keys.changing import Imported
 from etcdpilot.features.keys.export_files import Exports, lines_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, SpecError
@@ -21,6 +20,7 @@ from etcdpilot.model.etcd.v2_api import REMOVED, V2Logins
 from etcdpilot.model.etcd.v2_summary import gaps_of
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.observing.v2_store import hidden_on_hosts, read_v2_store, serving_member, v2_client
+from etcdpilot.workflows.keys.changing import Imported
 
 
 async def v2_lines(where: KeyCluster, prefix: bytes, backup: str | None) -> AsyncIterator[Line]:

@@ -33,8 +33,8 @@ from etcdpilot.workflows.selected import SelectedCluster
 if TYPE_CHECKING:
     from rich.live import Live
 
-    from etcdpilot.features.top.rates import View
-    from etcdpilot.features.top.sampling import TopSample
+    from etcdpilot.workflows.live.rates import View
+    from etcdpilot.workflows.live.sampling import TopSample
     from etcdpilot.workflows.opening import ClusterContext
 
 Chosen = SelectedCluster | ExternalCluster
@@ -74,7 +74,7 @@ class Watching:
     """The samples of one cluster, and the view that they give."""
 
     def __init__(self, context: ClusterContext, *, no_writes: bool) -> None:
-        from etcdpilot.features.top.sampling import WriteCounter
+        from etcdpilot.workflows.live.sampling import WriteCounter
 
         self._context = context
         self._samples: deque[TopSample] = deque(maxlen=SAMPLES)
@@ -89,8 +89,8 @@ class Watching:
 
     async def view(self) -> View:
         from etcdpilot.features.top.activity import activity
-        from etcdpilot.features.top.rates import used_by, view_of
-        from etcdpilot.features.top.sampling import take_sample, with_status
+        from etcdpilot.workflows.live.rates import used_by, view_of
+        from etcdpilot.workflows.live.sampling import take_sample, with_status
 
         now = await with_status(await take_sample(self._context.connection), self._context)
         self._samples.append(now)

@@ -16,9 +16,9 @@ from etcdpilot.diagnosing.thresholds import (
     RECOMMENDED_COMMIT,
     RECOMMENDED_SYNC,
 )
-from etcdpilot.features.top.rates import MemberView, View
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.units import milliseconds, plural, size
+from etcdpilot.workflows.live.rates import MemberView, View
 
 GOOD, WARNING, BAD, FAINT, HEAD = "green", "yellow", "bold red", "dim", "bold"
 BESIDE = 100  # columns from which on requests and writes are side by side

@@ -13,11 +13,17 @@ from dataclasses import dataclass, field, replace
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, Rejected, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, Delete, Get, If, Put, Txn
-from etcdpilot.features.keys.changing import CALL_SECONDS, MOST_BYTES, PAUSE_SECONDS, TOO_BIG, TRIES
-from etcdpilot.features.keys.differences import KeyDifference
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import EventType, RangeResult, TxnResult
+from etcdpilot.workflows.keys.changing import (
+    CALL_SECONDS,
+    MOST_BYTES,
+    PAUSE_SECONDS,
+    TOO_BIG,
+    TRIES,
+)
+from etcdpilot.workflows.keys.differences import KeyDifference
 
 # etcd allows 128 operations, and a nested transaction gets what the outer one leaves.
 MOST_KEYS = 100

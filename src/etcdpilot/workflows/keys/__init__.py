@@ -1,0 +1,1 @@
+"""Comparing and changing keys, for `kv` and the dashboard."""

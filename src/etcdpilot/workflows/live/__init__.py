@@ -1,0 +1,1 @@
+"""Latencies and rates of the members, for `top` and the dashboard."""
