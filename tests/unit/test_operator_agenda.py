@@ -7,8 +7,10 @@ from etcdpilot.features.operator.agenda import (
     IDLE_SECONDS,
     LAST_RETRY,
     MOST,
+    RECORDER_RETRY,
     WAITS_AFTER,
     Agenda,
+    RecorderAgenda,
     RoundResult,
 )
 
@@ -95,3 +97,16 @@ def test_idle_rounds_take_a_small_share_of_a_core_however_many_clusters_there_ar
             spent += SETTLED.cpu if now > 3600 else 0
     assert 0.02 < spent / 3600 < 0.05
     assert agenda_of(3).idle_seconds == IDLE_SECONDS
+
+
+def test_a_cluster_has_one_recorder_and_one_that_fails_waits_before_it_starts_again():
+    agenda = RecorderAgenda({"ns/a"})
+    assert (agenda.start(0), agenda.start(1000)) == (["ns/a"], [])
+    agenda.finish("ns/a", SETTLED, 1000)
+    assert agenda.start(1000) == ["ns/a"]
+    agenda.finish("ns/a", RoundResult(), 1001)
+    assert (agenda.start(1001), agenda.pause(1001)) == ([], RECORDER_RETRY)
+    assert agenda.start(1001 + RECORDER_RETRY) == ["ns/a"]
+    agenda.wanted.clear()
+    agenda.finish("ns/a", SETTLED, 2000)
+    assert agenda.start(2000) == [] and agenda.pause(2000) > IDLE_SECONDS

@@ -16,6 +16,7 @@ from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.resource import ALLOWED, file_text
 from etcdpilot.clusterfile.schema import ClusterFile
+from etcdpilot.features.operator.recording import is_replaced
 from etcdpilot.features.operator.requests import read_request
 from etcdpilot.features.operator.workers import inherited
 from etcdpilot.model.errors import SpecError
@@ -146,6 +147,30 @@ def test_a_request_is_written_like_the_command():
     assert read_request(request.text) == request
 
 
+def test_the_time_of_a_request_means_the_same_later_and_in_another_zone():
+    assert read_request("restore --at 2026-01-31T15:05+01:00").text == (
+        "restore --at 2026-01-31T14:05:00Z"
+    )
+    request = read_request("restore --at 10m --lost etcd-1")
+    assert read_request(request.text) == request and request.moment.time is not None
+    assert request.at_revision(7).text == "restore --revision 7 --lost etcd-1"
+
+
+@pytest.mark.parametrize(
+    ("generation", "status", "ends"),
+    [
+        (1, {"observedGeneration": 1, "phase": "Paused"}, False),
+        (1, {"observedGeneration": 1, "phase": "Destroyed"}, True),
+        (2, {"observedGeneration": 1, "phase": "Healthy"}, False),
+        (2, {"observedGeneration": 2, "phase": "Invalid"}, False),
+        (2, {"observedGeneration": 2, "phase": "Healthy"}, True),
+    ],
+)
+def test_a_recorder_goes_on_until_a_round_has_accepted_another_spec(generation, status, ends):
+    resource = {"metadata": {"uid": "u", "generation": generation}, "status": status}
+    assert is_replaced(resource, "u.1") is ends
+
+
 @pytest.mark.parametrize(
     "text",
     [
@@ -156,6 +181,12 @@ def test_a_request_is_written_like_the_command():
         "restore ../a",
         "restore a --from b",
         "destroy --gone",
+        "restore --at",
+        "restore --at yesterday",
+        "restore --revision 0",
+        "restore --revision ²",
+        "restore latest --at 10m",
+        "restore --at 10m --revision 5",
     ],
 )
 def test_a_request_names_no_file_and_no_other_command(text):

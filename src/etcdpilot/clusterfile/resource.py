@@ -45,7 +45,8 @@ ALLOWED = keys(
         "authority-key lifetime subject extra-names"
     ),
     backup=keys(
-        "store endpoint region secret schedule keep recovery-key encrypt-to local-key signed-by"
+        "store endpoint region secret schedule keep stream recovery-key encrypt-to local-key "
+        "signed-by"
     ),
     upkeep=keys("automatic windows changes-per-day repair-after"),
     auth=keys("enabled roles", users=keys("name roles login")),

@@ -24,12 +24,15 @@ def not_recording(evidence: ClusterEvidence) -> Iterator[Finding]:
     noted = recording_of(evidence)
     if noted is None or not noted.is_silent(evidence.now):
         return
-    remedy = Remedy(
-        "Install the recorder as a service, or start it again:",
-        Command("upkeep install"),
-        "Or run it here, and see what it reports:",
-        Command("backup stream"),
+    starting = Remedy(
+        "Install the recorder as a service, or start it again:", Command("upkeep install")
     )
+    if evidence.desired and evidence.desired.backups and evidence.desired.backups.by_operator:
+        starting = Remedy(
+            "The operator runs the recorder, and logs what fails. To find its pod:",
+            Command.shell("kubectl get pods -A -l app.kubernetes.io/name=etcdpilot-operator"),
+        )
+    remedy = Remedy(starting, "Or run it here, and see what it reports:", Command("backup stream"))
     why = f"The recorder has last reported: {noted.trouble}" if noted.trouble else ""
     if noted.until is None:
         what = "The cluster file asks for `backup.stream`, but nothing was recorded from here."

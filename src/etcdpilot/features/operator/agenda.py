@@ -12,6 +12,7 @@ SETTLE_SECONDS = 1.0  # after a change of a pod, because more of them follow
 # A round that takes longer than this waits for something, so it no longer counts as one of BUSY.
 WAITS_AFTER = 5.0
 BUSY, MOST = 4, 24
+RECORDER_RETRY = 15.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +23,7 @@ class RoundOrder:
     folder: str
     image: str
     context: str = ""
+    records: bool = False  # it is no round, but the recorder of `backup.stream`
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,3 +110,23 @@ class Agenda:
         waiting = [each.due for each in self.entries.values() if each.began is None]
         first = min(waiting, default=inf) - now
         return min(first, IDLE_SECONDS) if first > 0 else 1.0
+
+
+@dataclass(slots=True)
+class RecorderAgenda:
+    """Keeps one recorder running for each cluster that wants one. A recorder ends by itself."""
+
+    wanted: set[str] = field(default_factory=set)
+    not_before: dict[str, float] = field(default_factory=dict)  # infinite while it runs
+
+    def start(self, now: float) -> list[str]:
+        self.not_before = {key: when for key, when in self.not_before.items() if when > now}
+        due = sorted(self.wanted - self.not_before.keys())
+        self.not_before |= dict.fromkeys(due, inf)
+        return due
+
+    def finish(self, key: str, result: RoundResult, now: float) -> None:
+        self.not_before[key] = now + (0 if result.settled else RECORDER_RETRY)
+
+    def pause(self, now: float) -> float:
+        return max(0.0, min(self.not_before.values(), default=inf) - now)

@@ -13,7 +13,6 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.checking import snapshot_named
 from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.features.operator.approval import (
     Approval,
@@ -22,26 +21,24 @@ from etcdpilot.features.operator.approval import (
     digest_of,
     plan_digest,
 )
-from etcdpilot.features.operator.conditions import approval_needed, for_reader, timestamp
+from etcdpilot.features.operator.conditions import approval_needed, for_reader
 from etcdpilot.features.operator.reporting import ResourceReport, StatusDialog
 from etcdpilot.features.operator.requests import DESTROY, RESTORE, OperatorRequest, read_request
+from etcdpilot.features.operator.sources import source_of
 from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.resources import APPROVE, REQUEST
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import unfinished
 from etcdpilot.state.upkeep import drop_proposal
-from etcdpilot.workflows.backups import store_of
 from etcdpilot.workflows.destroy import destroy
 from etcdpilot.workflows.execute import execute
 from etcdpilot.workflows.recovering import RestoreOptions
 from etcdpilot.workflows.resources import ETCD_CLUSTER, is_paused
 from etcdpilot.workflows.restore import (
     QuorumRecovery,
-    SnapshotFile,
     SnapshotRestore,
     recover_quorum,
-    terms_for,
 )
 from etcdpilot.workflows.upkeep.unattended import change_for
 
@@ -214,17 +211,9 @@ async def restore(request: OperatorRequest, cluster: SelectedCluster, gate: Appr
     before, snapshot = unfinished(StateFolder(cluster.state)), None
     async with AsyncExitStack() as stack:
         if not (gate.wish.state is RUNNING and before is not None and before.started):
-            store = store_of(cluster.wanted, cluster.state)
-            found = await stack.enter_async_context(
-                snapshot_named(request.backup, store, cluster.wanted.name)
-            )
-            assert found.manifest is not None
-            of_another = request.has("--of-another-cluster")
-            terms = terms_for(cluster.state, found.manifest, of_another=of_another)
-            snapshot = SnapshotFile(found.path, found.name, terms, found.is_temporary)
-            warning = f"All writes since {timestamp(found.manifest.taken_at)} are lost."
-            pinned = replace(request, backup=found.manifest.name).text
-            gate.wish = replace(gate.wish, request=pinned, warnings=(warning,))
+            source = await stack.enter_async_context(source_of(request, cluster))
+            snapshot = source.snapshot
+            gate.wish = replace(gate.wish, request=source.pinned.text, warnings=source.warnings)
         restoring = SnapshotRestore(snapshot, options_of(request))
         gate.restore = lambda: restoring.restore
         await execute(cluster.file, cluster.state, restoring.change, gate)

@@ -130,8 +130,8 @@ def run(
 def request(resource: str, words: tuple[str, ...]) -> None:
     """Ask the operator to plan a restore, a recovery or `destroy`.
 
-    COMMAND is `restore NAME`, `restore latest`, `recover quorum` or `destroy`, with its options.
-    Nothing is changed until the plan is approved.
+    COMMAND is `restore NAME`, `restore latest`, `restore --at TIME`, `recover quorum` or `destroy`,
+    with its options. Nothing is changed until the plan is approved.
     """
     from datetime import UTC, datetime
 

@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import re
+from datetime import UTC, datetime
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.moments import LATEST, PastMoment, moment_of
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 
 RESTORE, DESTROY = "restore", "destroy"
+AT, REVISION = "--at", "--revision"
 OPTIONS = {
-    RESTORE: ("--lost", "--keep-revisions", "--of-another-cluster"),
+    RESTORE: (AT, REVISION, "--ignore-hash", "--lost", "--keep-revisions", "--of-another-cluster"),
     RECOVER_QUORUM: ("--lost", "--member", "--keep-revisions", "--accept-data-loss"),
     DESTROY: ("--gone",),
 }
-NAME_MEMBERS = ("--lost", "--member", "--gone")
+TAKE_VALUES = dict.fromkeys(("--lost", "--member", "--gone"), "a member") | {
+    AT: "a time",
+    REVISION: "a revision",
+}
 BACKUP = re.compile(r"([A-Za-z0-9][\w.-]*/)?[A-Za-z0-9][\w.-]*", re.ASCII)  # never a path
 
 
@@ -33,6 +39,17 @@ class OperatorRequest:
         return bool(self.values(flag))
 
     @property
+    def moment(self) -> PastMoment | None:
+        """The recorded one that a restore goes back to, in place of a backup."""
+        for each in self.values(AT):
+            return moment_of(each, datetime.now(UTC))
+        return next((PastMoment(revision=int(each)) for each in self.values(REVISION)), None)
+
+    def at_revision(self, revision: int) -> OperatorRequest:
+        others = (each for each in self.options if each[0] not in (AT, REVISION))
+        return OperatorRequest(self.verb, options=((REVISION, str(revision)), *others))
+
+    @property
     def text(self) -> str:
         words = (self.verb, self.backup, *(word for pair in self.options for word in pair))
         return " ".join(filter(None, words))
@@ -44,21 +61,39 @@ def read_request(text: str) -> OperatorRequest:
     verb = next((each for each in OPTIONS if words[: len(each.split())] == each.split()), None)
     if verb is None:
         raise wrong(
-            text, "The operator plans: restore NAME, restore latest, recover quorum, destroy."
+            text,
+            "The operator plans: restore NAME, restore latest, restore --at TIME, recover quorum, destroy.",
         )
     del words[: len(verb.split())]
-    backup = words.pop(0) if verb == RESTORE and words else ""
-    if verb == RESTORE and not BACKUP.fullmatch(backup):
-        raise wrong(text, "Name a backup in the store after restore, or write latest.")
+    backup = words.pop(0) if verb == RESTORE and words and words[0][:2] != "--" else ""
     options = []
     while words:
         name = words.pop(0)
         if name not in OPTIONS[verb]:
             raise wrong(text, f"{name[:40]!r} is not one of: {', '.join(OPTIONS[verb])}.")
-        if name in NAME_MEMBERS and not words:
-            raise wrong(text, f"Name a member after {name}.")
-        options.append((name, words.pop(0) if name in NAME_MEMBERS else ""))
+        if name in TAKE_VALUES and not words:
+            raise wrong(text, f"Name {TAKE_VALUES[name]} after {name}.")
+        options.append((name, checked(text, name, words.pop(0)) if name in TAKE_VALUES else ""))
+    moments = [name for name, _ in options if name in (AT, REVISION)]
+    if verb == RESTORE and (
+        len(moments) + bool(backup) != 1 or not BACKUP.fullmatch(backup or "x")
+    ):
+        raise wrong(text, f"Name one of these: a backup in the store, latest, {AT} or {REVISION}.")
     return OperatorRequest(verb, backup, tuple(options))
+
+
+def checked(text: str, option: str, value: str) -> str:
+    """A time becomes one in UTC, so that it means the same later, and on another machine."""
+    if option == REVISION and not re.fullmatch(r"[1-9][0-9]{0,18}", value):
+        raise wrong(text, f"Write a number after {REVISION}.")
+    if option != AT:
+        return value
+    try:
+        time = moment_of(value, datetime.now(UTC)).time
+    except ValueError:
+        forms = "10m, 2026-01-31T14:05:30Z or latest"
+        raise wrong(text, f"Write the time as one word, such as {forms}.") from None
+    return time.isoformat().replace("+00:00", "Z") if time else LATEST
 
 
 def wrong(text: str, remedy: str) -> SpecError:

@@ -11,11 +11,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NoReturn
 
-from etcdpilot.features.operator.agenda import SETTLE_SECONDS, Agenda, RoundOrder
+from etcdpilot.features.operator.agenda import SETTLE_SECONDS, Agenda, RecorderAgenda, RoundOrder
 from etcdpilot.features.operator.election import Leadership
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import lease_name
 from etcdpilot.features.operator.metrics import OperatorMetrics
+from etcdpilot.features.operator.recording import wants_recorder
 from etcdpilot.features.operator.workers import Nursery
 from etcdpilot.kube.errors import KubeFailed, KubeNotFound
 from etcdpilot.kube.interface import CLAIM, POD, KubeApi, KubeChange, KubeKind, KubeObject
@@ -47,6 +48,7 @@ class Supervisor:
     metrics: OperatorMetrics
     nursery: Nursery
     agenda: Agenda = field(default_factory=Agenda)
+    recorders: RecorderAgenda = field(default_factory=RecorderAgenda)
     news: asyncio.Event = field(default_factory=asyncio.Event)
     seen: dict[tuple[str, str, str], object] = field(default_factory=dict)
 
@@ -68,19 +70,24 @@ class Supervisor:
         settings = self.settings
         while True:
             self.news.clear()
-            for key in self.agenda.start(time.monotonic()):
-                self.nursery.order(
-                    RoundOrder(key, settings.folder, settings.image, settings.context)
-                )
+            now, given = time.monotonic(), (settings.folder, settings.image, settings.context)
+            for key in self.agenda.start(now):
+                self.nursery.order(RoundOrder(key, *given))
+            for key in self.recorders.start(now):
+                self.nursery.order(RoundOrder(key, *given, records=True))
+            pause = min(self.agenda.pause(now), self.recorders.pause(now))
             with suppress(TimeoutError):
-                await asyncio.wait_for(self.news.wait(), self.agenda.pause(time.monotonic()))
+                await asyncio.wait_for(self.news.wait(), pause)
 
     async def finish_rounds(self) -> NoReturn:
-        async for key, result in self.nursery.results():
-            self.agenda.finish(key, result, time.monotonic())
-            self.metrics.count(key, result, time.time())
+        async for order, result in self.nursery.results():
+            if order.records:
+                self.recorders.finish(order.key, result, time.monotonic())
+            else:
+                self.agenda.finish(order.key, result, time.monotonic())
+                self.metrics.count(order.key, result, time.time())
             if result.is_gone:  # while no watch was open
-                self.forget(key)
+                self.forget(order.key)
             self.news.set()
         raise InternalError("The process that starts the rounds has ended.")
 
@@ -104,6 +111,9 @@ class Supervisor:
             self.forget(key)
             return
         self.metrics.statuses[key] = status
+        self.recorders.wanted.discard(key)
+        if wants_recorder(resource):
+            self.recorders.wanted.add(key)
         is_known = key in self.agenda.entries
         self.agenda.add(key, now)
         notes = about.get("annotations", {})
@@ -132,6 +142,7 @@ class Supervisor:
 
     def forget(self, key: str) -> None:
         self.agenda.forget(key)
+        self.recorders.wanted.discard(key)
         self.metrics.forget(key)
         self.seen.pop((ETCD_CLUSTER.name, key, ""), None)
 

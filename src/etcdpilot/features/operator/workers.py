@@ -54,12 +54,12 @@ class Nursery:
         assert self.process.stdin is not None
         self.process.stdin.write(json.dumps(asdict(order)).encode() + b"\n")
 
-    async def results(self) -> AsyncIterator[tuple[str, RoundResult]]:
+    async def results(self) -> AsyncIterator[tuple[RoundOrder, RoundResult]]:
         """Ends if the nursery has died."""
         assert self.process.stdout is not None
         async for line in self.process.stdout:
-            key, result = json.loads(line)
-            yield key, RoundResult(**result)
+            order, result = json.loads(line)
+            yield RoundOrder(**order), RoundResult(**result)
 
     def kill(self) -> None:
         with suppress(ProcessLookupError):
@@ -91,7 +91,7 @@ def serve() -> NoReturn:
             for line in lines:
                 order = RoundOrder(**json.loads(line))
                 pipe, child = fork(order)
-                waiting.register(pipe, selectors.EVENT_READ, (order.key, child))
+                waiting.register(pipe, selectors.EVENT_READ, (order, child))
 
 
 def preload() -> None:
@@ -100,13 +100,16 @@ def preload() -> None:
         for each in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             import_module(each.name)
     import_module("etcdpilot.features.operator.round")
+    import_module("etcdpilot.features.operator.recording")
     gc.freeze()  # otherwise each child copies all pages when it collects garbage
 
 
 def fork(order: RoundOrder) -> tuple[int, int]:
     """The pipe for its result, and its process ID."""
+    from etcdpilot.features.operator.recording import run_recorder
     from etcdpilot.features.operator.round import run_round
 
+    work = run_recorder if order.records else run_round
     reading, writing = os.pipe()
     if child := os.fork():
         os.close(writing)
@@ -114,22 +117,23 @@ def fork(order: RoundOrder) -> tuple[int, int]:
     try:
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         os.dup2(2, 1)
-        os.write(writing, json.dumps(asdict(run_round(order))).encode())
+        os.write(writing, json.dumps(asdict(work(order))).encode())
     except BaseException:
         traceback.print_exc()
     finally:
         os._exit(0)
 
 
-def collect(pipe: int, key: str, child: int) -> tuple[str, dict[str, object]]:
+def collect(pipe: int, order: RoundOrder, child: int) -> list[dict[str, object]]:
     with os.fdopen(pipe, "rb") as file:
         answer = file.read()
     _, status, usage = os.wait4(child, 0)
     if os.WIFSIGNALED(status):
         name = signal.Signals(os.WTERMSIG(status)).name
-        print(f"{key}: its round was ended by {name}, and will be repeated", file=sys.stderr)
+        job = "recorder" if order.records else "round"
+        print(f"{order.key}: its {job} was ended by {name}, and starts again", file=sys.stderr)
     result = RoundResult(**json.loads(answer or "{}"))
-    return key, asdict(replace(result, cpu=usage.ru_utime + usage.ru_stime))
+    return [asdict(order), asdict(replace(result, cpu=usage.ru_utime + usage.ru_stime))]
 
 
 if __name__ == "__main__":

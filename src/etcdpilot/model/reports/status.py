@@ -84,6 +84,7 @@ class Backups:
     unencrypted: tuple[str, ...] = ()  # the URLs of remote stores that get plain backups
     signers: tuple[str, ...] = ()  # what `signed-by` should be, if it lacks this machine's key
     recording: Recording | None = None  # None: the cluster file does not ask for `backup stream`
+    by_operator: bool = False  # the operator for Kubernetes takes them, not a timer
 
     @property
     def command(self) -> str:
