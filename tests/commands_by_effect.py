@@ -10,6 +10,7 @@ LOOKING = {
     "doctor": (),
     "env": (),
     "journal": (),
+    "logs": ("etcd-0",),
     "member list": (),
     "check hosts": (),
     "upkeep status": (),

@@ -3,13 +3,19 @@ changes."""
 
 from __future__ import annotations
 
+import asyncio
 import json
+import re
+import shlex
 import subprocess
 import threading
 from pathlib import Path
 
 import pytest
 
+from etcdpilot.drivers.log_readers import HostLog
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.workflows.logs import follow
 from lab import Lab
 from lab.host import Host
 from lab.probes import until
@@ -44,6 +50,35 @@ def test_doctor_finds_nothing_wrong_and_then_the_member_that_lost_its_data(prod:
         assert (first["rule"], first["where"]) == ("DATA-001", "etcd-1")
     finally:
         host.run("mv /root/member /var/lib/etcd/member && systemctl start etcd")
+
+
+# `logs`
+
+
+def test_logs_reads_the_journal_with_a_cluster_file_and_without(prod: Site) -> None:
+    for selection in ((), ("--host", prod.lab.hosts[1].address)):
+        printed = prod.run("logs", "etcd-1", "--last", "5000", "-o", "json", *selection).stdout
+        messages = [each["message"] for each in json.loads(printed)["lines"]]
+        assert "ready to serve client requests" in messages
+        assert not any("cursor" in each for each in messages)
+
+
+async def test_following_the_journal_shows_each_line_once(prod: Site) -> None:
+    host = prod.lab.hosts[1]
+
+    async def run(doing: str, *script: str) -> bytes:
+        return host.run(shlex.join(["sh", "-c", script[0], "sh", *script[1:]])).stdout.encode()
+
+    host.run(
+        "systemd-run --unit talking sh -c 'for n in 1 2 3 4; do echo line $n; sleep 0.7; done'"
+    )
+    seen = []
+    async with asyncio.timeout(60):
+        async for line in follow(HostLog(run, LogSource(unit="talking"), ""), 100):
+            seen += re.findall(r"^line (\d)", line.text)
+            if "4" in seen:
+                break
+    assert seen == ["1", "2", "3", "4"]
 
 
 # Files on the hosts

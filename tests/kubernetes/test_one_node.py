@@ -79,6 +79,7 @@ def test_over_ssh_the_cluster_is_checked_saved_and_defragmented(
     assert database.stat().st_ino != before  # etcd has written a new file
 
     assert [each["name"] for each in laptop.json_output("status", *host)["members"]] == ["h1"]
+    assert any(x["level"] == "info" for x in laptop.json_output("logs", "h1", *host)["lines"])
     cluster.wait_for_api()
 
 

@@ -53,6 +53,7 @@ BEFORE_THE_FIRST_ACTION = ("adopt", "state new-key")
 LEFT_OUT = {
     "it changes no cluster and no state directory": (
         *("init", "explain", "schema", "completion", "version", "lint", "top", "monitor", "dns"),
+        "logs",
         *("backup show", "backup diff", "backup verify", "confd", "discovery"),
         *("pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"),
     ),

@@ -78,6 +78,7 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
             "lint",
             "Find errors in units, files and scripts for etcd.",
         ),
+        "logs": ("cli.logs", "logs", "Show the log of a member."),
         "journal": ("cli.journal", "journal", "Show what was changed, when and by whom."),
     },
     "Use": {

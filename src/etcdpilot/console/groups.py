@@ -20,7 +20,7 @@ OTHER_NAMES = {
     "delete": ("destroy", "del", "remove", "prune"),
     "endpoint": ("status",),
     "list": ("ls",),
-    "logs": ("journal", "`journalctl -u etcd` on a member's host"),
+    "log": ("logs",),
     "ls": ("list",),
     "remove": ("del", "prune"),
     "rm": ("del", "remove", "prune"),

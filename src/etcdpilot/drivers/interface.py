@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
+from etcdpilot.drivers.log_readers import HostLog, LogReader
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -51,6 +52,10 @@ class Driver(ABC):
     @abstractmethod
     async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
         """The output of a shell script that changes nothing, where its log and its data are."""
+
+    def log(self) -> LogReader:
+        asked = self.start_question()
+        return HostLog(self.run_script, asked.log, asked.host)
 
     # Configuring and running.
 

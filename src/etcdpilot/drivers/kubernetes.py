@@ -17,6 +17,7 @@ from pathlib import Path
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.host_facts import is_read_again
 from etcdpilot.drivers.interface import Driver
+from etcdpilot.drivers.log_readers import ContainerLog, LogReader
 from etcdpilot.drivers.pod_claims import Claim, Claims, claims_in
 from etcdpilot.drivers.pod_data import PodData
 from etcdpilot.drivers.pod_images import require_image
@@ -202,6 +203,9 @@ class KubernetesDriver(Driver):
 
     async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
         raise self._no_shell()
+
+    def log(self) -> LogReader:
+        return ContainerLog(self.api, self.namespace, self.pod_name, CONTAINER)
 
     def _no_shell(self) -> HostFailed:
         return HostFailed(self.name, f"{self.name} runs in a pod, which has no shell.")

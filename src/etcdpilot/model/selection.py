@@ -14,7 +14,7 @@ GROUPS = frozenset(
 )
 TAKE_ENDPOINTS = frozenset(
     {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "health", "kv", "member"}
-    | {"monitor", "pki status", "recover nospace", "recover password", "status", "top"}
+    | {"logs", "monitor", "pki status", "recover nospace", "recover password", "status", "top"}
 )
 # These print settings for other programs, or measure the way from this machine.
 TAKE_NO_HOST = frozenset({"check perf", "dashboard", "env", "monitor"})

@@ -32,6 +32,7 @@ def test_a_fresh_laptop_manages_the_cluster_and_gets_no_key_of_a_ca(
     fresh = cluster.fresh_laptop()
     fresh.require_nothing_to_do()
     assert "start etcd-0" in fresh.run("journal")
+    assert " info " in fresh.run("logs", "etcd-0", "--last", "1000")
     assert not fresh.laptop.state.exists()
     fresh.run("ctl", "--", "put", "greeting", "hello")
     files = {path.name for path in fresh.laptop.state.rglob("[!.]*")}

@@ -5,6 +5,7 @@ import hashlib
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from etcdpilot.drivers.log_readers import READ_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
 from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.connection_errors import unreachable
@@ -83,6 +84,8 @@ class MemoryHost:
                 x and x.is_damaged for at, x in self.machine.data.items() if "." not in at
             )
             return f"log\0{PANIC}\0written\0\0".encode() if is_damaged else b""
+        if script == READ_JOURNAL:
+            return b'\0\0{"level":"info","ts":"2026-01-01T00:00:00Z","msg":"ready"}\n-- cursor: 1\n'
         if script == SEND:
             return sent_files(self.machine, *arguments)
         if script == ASK_RELEASE:

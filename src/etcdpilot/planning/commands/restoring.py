@@ -318,7 +318,7 @@ def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
     if source.auth_enabled and not may_log_in:
         yield Refusal(
             f"{source.name} was taken with etcd's auth enabled, but {inputs.wanted.name} has no TLS.",
-            "The restored cluster could not be checked, because etcdpilot logs in as root with a certificate.",
+            "The restored cluster could not be checked, because etcdpilot uses a certificate to log in as root.",
             "Restore it into a cluster with TLS.",
         )
 

@@ -1,0 +1,160 @@
+"""Reads the log of a member: from the journal, from files, or from Kubernetes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING, Protocol
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.state.installed import LogSource
+
+if TYPE_CHECKING:
+    from etcdpilot.hosts.examining import RunScript
+    from etcdpilot.kube.interface import KubeApi
+
+PAUSE = 1.0  # seconds between two looks for new lines
+AFTER_RESTART = 1000  # lines
+CURSOR = b"-- cursor: "
+
+# Both scripts print a place and an offset, each ended by a NUL, and then the lines.
+# $1 how many lines, $2 the cursor of the last look, $3 the unit.
+READ_JOURNAL = r"""
+if [ -n "$2" ]; then set -- "--after-cursor=$2" "$3"; else set -- "--lines=$1" "$3"; fi
+printf '\0\0'
+journalctl -q --no-pager -a -o cat --show-cursor -u "$2" "$1"
+"""
+
+# $1 how many lines, $2 and $3 the place and offset of the last look, $4 a file, $5 a pattern of
+# folders. There, each start of a container has a file of its own.
+READ_FILES = r"""
+files=$4 most=16777216
+[ -z "$5" ] || files=$(IFS='' && ls -1dtr -- $5/*.log 2>/dev/null | tail -n 3)
+newest=$(printf '%s\n' "$files" | tail -n 1)
+[ -f "$newest" ] || exit 0
+size=$(wc -c <"$newest") || exit 1
+place=$(ls -Li -- "$newest") start=0
+[ "$place" != "$2" ] || [ "$size" -lt "$3" ] || start=$3
+[ $((size - start)) -le $most ] || start=$((size - most))
+rest() { tail -c +$((start + 1)) -- "$newest" | head -c $((size - start)); }
+printf '%s\0%s\0' "$place" $size
+if [ -n "$2" ]; then
+    [ "$size" -eq "$start" ] || rest
+else
+    {
+        printf '%s\n' "$files" | sed '$d' | while IFS= read -r each; do tail -n "$1" -- "$each"; done
+        [ "$size" -eq 0 ] || rest
+    } | tail -n "$1"
+fi
+"""
+
+
+class LogReader(Protocol):
+    @property
+    def source(self) -> str:
+        """Where the log is, as part of a sentence."""
+
+    async def tail(self, lines: int, *, previous: bool = False) -> str:
+        """`previous`: of the container before this one. Other logs have their earlier runs."""
+
+    def follow(self, lines: int) -> AsyncIterator[str]:
+        """The last lines and all further ones, in pieces of whole lines, also across restarts."""
+
+
+@dataclass(frozen=True, slots=True)
+class LogPiece:
+    content: bytes = b""
+    place: str = ""
+    offset: str = "0"
+
+
+@dataclass(frozen=True, slots=True)
+class HostLog:
+    run: RunScript
+    log: LogSource
+    host: str  # empty for this machine
+
+    @property
+    def source(self) -> str:
+        where = self.log.file or self.log.pods or f"the journal of {self.log.unit}"
+        return f"{where} on {self.host}" if self.host else where
+
+    async def tail(self, lines: int, *, previous: bool = False) -> str:
+        return (await self._read(lines, LogPiece())).content.decode(errors="replace")
+
+    async def follow(self, lines: int) -> AsyncIterator[str]:
+        piece, begun = LogPiece(), b""
+        while True:
+            piece = await self._read(lines, piece)
+            whole, _, begun = (begun + piece.content).rpartition(b"\n")
+            if whole:
+                yield whole.decode(errors="replace")
+            await asyncio.sleep(PAUSE)
+
+    async def _read(self, lines: int, last: LogPiece) -> LogPiece:
+        log, doing = self.log, "reading the log of etcd"
+        if log.file or log.pods:
+            pods = "" if log.file else log.pods
+            words: tuple[str, ...] = (
+                READ_FILES,
+                str(lines),
+                last.place,
+                last.offset,
+                log.file,
+                pods,
+            )
+        elif log.unit:
+            words = (READ_JOURNAL, str(lines), last.place, log.unit)
+        else:
+            raise HostFailed(self.host, "It is not known where this etcd writes its log.")
+        place, _, rest = (await self.run(doing, *words)).partition(b"\0")
+        offset, _, content = rest.partition(b"\0")
+        before, _, last_line = content.removesuffix(b"\n").rpartition(b"\n")
+        if not offset and last_line.startswith(CURSOR):
+            place, content = last_line.removeprefix(CURSOR), before and before + b"\n"
+        found = place.decode(errors="replace") or last.place
+        return LogPiece(content, found, offset.decode(errors="replace") or last.offset)
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerLog:
+    api: KubeApi
+    namespace: str
+    pod: str
+    container: str
+
+    @property
+    def source(self) -> str:
+        return f"the pod {self.namespace}/{self.pod}"
+
+    async def tail(self, lines: int, *, previous: bool = False) -> str:
+        return await self.api.logs(
+            self.namespace, self.pod, container=self.container, lines=lines, previous=previous
+        )
+
+    async def follow(self, lines: int) -> AsyncIterator[str]:
+        """Kubernetes ends the stream with the container. Until the next one starts, it refuses, or
+        sends the same lines again."""
+        from etcdpilot.kube.errors import KubeNotFound, KubeRejected
+
+        shown = ""
+        async for shown in self._stream(lines):
+            yield shown
+        while True:
+            await asyncio.sleep(PAUSE)
+            try:
+                known = (await self.tail(AFTER_RESTART)).splitlines()
+                is_new = shown not in known
+                async for line in self._stream(AFTER_RESTART):
+                    if is_new:
+                        yield (shown := line)
+                    is_new = is_new or line == shown
+            except (KubeNotFound, KubeRejected):
+                continue
+
+    async def _stream(self, lines: int) -> AsyncIterator[str]:
+        place = (self.namespace, self.pod)
+        async for line in self.api.follow_logs(*place, container=self.container, lines=lines):
+            if line.strip():
+                yield line.rstrip("\n")

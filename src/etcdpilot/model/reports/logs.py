@@ -1,0 +1,23 @@
+"""The log of a member."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class LogLine:
+    """Without control characters. Only etcd's JSON lines have a `time` and a `level`; the `message`
+    of another line is its `text`."""
+
+    text: str
+    time: str
+    level: str
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class MemberLog:
+    member: str
+    source: str  # such as "the journal of etcd on 10.0.1.10"
+    lines: tuple[LogLine, ...]  # oldest first
