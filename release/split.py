@@ -27,6 +27,7 @@ FILES = (
     "etcdpilot/libs/key_value.py",
     "etcdpilot/libs/pem.py",
     "etcdpilot/libs/saved_text.py",
+    "etcdpilot/libs/tracing.py",
     "etcdpilot/libs/values.py",
     "etcdpilot/model/__init__.py",
     "etcdpilot/model/advice.py",

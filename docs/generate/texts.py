@@ -83,6 +83,7 @@ EXIT_CODES = {
     5: "A host failed or cannot be reached. Run the command again when it is back.",
     6: "etcd answered with an error, or not at all. Or a member that should work after a change does not.",
     70: "A bug in etcdpilot. The message names a file with details.",
+    124: "`--timeout` has expired. Run the command again to continue.",
     130: "Stopped with Ctrl-C. Run the command again to continue.",
     141: "The program that read the output ended first, as `head` does.",
 }

@@ -22,6 +22,7 @@ class Result:
     words: tuple[str, ...]
     code: int
     text: str  # stdout and stderr
+    out: str = ""
 
 
 class Keyboard:
@@ -56,6 +57,18 @@ class Screen(io.StringIO):
         if text.startswith("✓ ["):
             self.between_steps()
         return count
+
+
+class Stdout(io.StringIO):
+    encoding = "utf-8"
+
+    def __init__(self, screen):
+        super().__init__()
+        self.screen = screen
+
+    def write(self, text):
+        super().write(text)
+        return self.screen.write(text)
 
 
 class Command(Controller):
@@ -101,8 +114,9 @@ class Command(Controller):
         world.pass_time(TYPING_SECONDS)
         world.controller, world.changed_at = self, world.seconds
         self.stage.set_wall_clock()
+        out = Stdout(self.screen)
         try:
-            with redirect_stdout(self.screen), redirect_stderr(self.screen):
+            with redirect_stdout(out), redirect_stderr(self.screen):
                 code = contextvars.Context().run(run_command)
         except asyncio.CancelledError:
             if not self.is_dead:
@@ -110,7 +124,7 @@ class Command(Controller):
         finally:
             (sys.argv, sys.stdin), world.controller = before, Controller()
         if not self.is_dead:
-            return Result(words, code, self.screen.getvalue())
+            return Result(words, code, self.screen.getvalue(), out.getvalue())
         directory = os.getcwd()
         folder.put_back(self.home, self.last_files)
         os.chdir(directory)

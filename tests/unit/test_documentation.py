@@ -212,7 +212,7 @@ def test_every_exit_code_is_documented() -> None:
         for each in vars(errors).values()
         if isinstance(each, type) and issubclass(each, errors.EtcdpilotError)
     }
-    assert codes | {0, 130, 141} == set(EXIT_CODES)
+    assert codes | {0, 124, 130, 141} == set(EXIT_CODES)
 
 
 def test_every_command_and_option_has_a_description() -> None:

@@ -13,6 +13,12 @@ import click
 from click.exceptions import Abort, ClickException, Exit, NoSuchOption
 
 from etcdpilot import __version__
+from etcdpilot.console.conventions import (
+    COMMON_OPTIONS,
+    TIMED_OUT,
+    CommandContext,
+    with_conventions,
+)
 from etcdpilot.console.groups import SuggestingGroup
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.progress import DownloadProgress, listener, report
@@ -134,6 +140,8 @@ ADDED_TO = {
 class LazyGroup(SuggestingGroup):
     """Imports the module of a command when it is used. Its short help is in SECTIONS."""
 
+    context_class = CommandContext
+
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(VERBS)
 
@@ -161,7 +169,7 @@ class LazyGroup(SuggestingGroup):
             import logging
 
             logging.getLogger().addHandler(logging.NullHandler())
-        return command
+        return with_conventions(command)
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete commands without importing them. click would import all, to get their help."""
@@ -226,6 +234,9 @@ def main(ctx: click.Context, file: str | None, state: str | None, output: str | 
     listener.set(show_progress)
 
 
+main.params += COMMON_OPTIONS
+
+
 @main.result_callback()
 @click.pass_context
 def end_unhealthy(ctx: click.Context, result: object, /, **options: object) -> object:
@@ -274,11 +285,12 @@ def run_command() -> int:
     except Exit as ended:
         code = ended.exit_code
     except (KeyboardInterrupt, Abort):
-        print(f"\n{stopped_text()}", file=sys.stderr)
-        code = 130
+        code = end_interrupted(call)
     except ClickException as error:
+        from etcdpilot.console.errors import show_in_json
+
         error.show()
-        code = 2
+        code = show_in_json(error.format_message(), 2)
     except BrokenPipeError:
         code = PIPE_CLOSED
     except EtcdpilotError as error:
@@ -293,6 +305,16 @@ def run_command() -> int:
         show(text, call)
         code = text.exit_code
     return code if isinstance(code, int) else 0
+
+
+def end_interrupted(call: dict[str, object]) -> int:
+    from etcdpilot.console.errors import show, show_in_json
+
+    if isinstance(error := call.get(TIMED_OUT), EtcdpilotError):
+        show(error, call)
+        return error.exit_code
+    print(f"\n{stopped_text()}", file=sys.stderr)
+    return show_in_json(stopped_text(), 130)
 
 
 def stopped_text() -> str:

@@ -172,8 +172,7 @@ def remove(call: Invocation, name: str) -> None:
     before = chosen.wanted.members if isinstance(chosen, SelectedCluster) else ()
     if isinstance(chosen, SelectedCluster) and chosen.wanted.abilities.follows_manager:
         maintain(call, chosen, members.dismiss(name))
-        if call.prints_text:
-            say(chosen.wanted.manager.after_removal(name))
+        say(chosen.wanted.manager.after_removal(name))
         return
     manager = chosen.manager if isinstance(chosen, ExternalCluster) else PLAIN
     left_to_do = partial(texts.removed_text, name, manager=manager)
@@ -240,13 +239,13 @@ def promote(call: Invocation) -> None:
 
 @member.command("move-leader")
 @click.argument("name", required=False, shell_complete=complete_members)
-@shared(FILE, ENDPOINTS)
+@shared(FILE, OUTPUT, ENDPOINTS)
 def move_leader(call: Invocation, name: str | None) -> None:
     """Hand the leadership to NAME. Without NAME, any other voter gets it. Does not edit the cluster
     file."""
     from etcdpilot.workflows import rolling
 
-    terminal = Terminal(confirm_steps(yes=True), nothing=f"{name} is the leader already.")
+    terminal = Terminal(confirm_steps(yes=True), call.format, f"{name} is the leader already.")
     asyncio.run(execute_on(call.choose_cluster(), rolling.move_leader(name), terminal))
 
 
@@ -274,5 +273,5 @@ def change_members(
         return
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, skip_empty=True)
     outcome = asyncio.run(execute_on(chosen, change, terminal))
-    if call.prints_text and outcome.status and (text := left_to_do(outcome.status, outcome.steps)):
-        click.echo(text)
+    if outcome.status and (text := left_to_do(outcome.status, outcome.steps)):
+        say(text)

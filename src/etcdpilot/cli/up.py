@@ -16,7 +16,6 @@ from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.invocation import (
-    EVENTS,
     FILE,
     OUTPUT,
     Format,
@@ -101,7 +100,12 @@ class UpOptions:
 @click.option(
     "--no-tls", is_flag=True, help="Use http without certificates. For trying things out only."
 )
-@shared(EVENTS, OUTPUT)
+@shared(OUTPUT)
+@click.option(
+    "--events",
+    is_flag=True,
+    help="Print progress as JSON lines. With -o json, only the result is printed.",
+)
 def up(
     call: Invocation,
     name: str | None,

@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.groups import TYPED
+from etcdpilot.console.groups import TYPED, spelling_of
 from etcdpilot.model.advice import Advice, Command, rendered
 from etcdpilot.model.selection import Selection
 
@@ -19,6 +19,8 @@ SELECTING_HOSTS = {"external_hosts", "external_identity"}  # some have another -
 SELECTING_PODS = {"external_pods", "external_context", "external_kubeconfig"}
 # Consent to one plan is no consent to the plan that the advice leads to.
 CONSENT = {"--yes", "--yes-i-mean"}
+OF_THIS_RUN = {"--verbose", "--timeout"}
+FOR_PROGRAM = "prints JSON"  # in `Context.obj`
 
 
 def selection(call: dict[str, Any] | None = None) -> Selection:
@@ -48,10 +50,13 @@ def with_given(cluster: Selection, ctx: click.Context) -> Selection:
     options: list[tuple[str, str | None, bool]] = []
     typed, _, _ = ctx.command.make_parser(ctx).parse_args([*ctx.meta.get(TYPED, ())])
     for each in ctx.command.params:
-        name, value = max(each.opts, key=len), typed.get(each.name or "")
+        name, value = spelling_of(each), typed.get(each.name or "")
         if each.name in SELECTING_HOSTS | SELECTING_PODS:
             continue
-        if not isinstance(value, str | int | list | tuple) or name in SELECTING | CONSENT:
+        if (
+            not isinstance(value, str | int | list | tuple)
+            or name in SELECTING | CONSENT | OF_THIS_RUN
+        ):
             continue
         values = [str(one) for one in (value if isinstance(value, list | tuple) else [value])]
         if not isinstance(each, click.Option):
@@ -82,4 +87,6 @@ def as_called(command: Command) -> str:
 
 
 def say(advice: Advice, *, err: bool = False) -> None:
-    click.echo(shown(advice), err=err)
+    """On stderr, too, if stdout has JSON."""
+    ctx = click.get_current_context(silent=True)
+    click.echo(shown(advice), err=err or bool(ctx and ctx.obj and ctx.obj.get(FOR_PROGRAM)))

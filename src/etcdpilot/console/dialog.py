@@ -36,12 +36,12 @@ class Terminal:
     question: Question
     format: Format = Format.TEXT
     nothing: str = ""  # printed instead of a plan without steps
-    skip_empty: bool = False  # print nothing at all for such a plan
+    skip_empty: bool = False  # print no text at all for such a plan
     details: bool = field(default_factory=lambda: wants_details())
     progress: plans.ProgressPrinter = field(default_factory=plans.ProgressPrinter)
 
     def show_plan(self, plan: Plan) -> None:
-        if self.skip_empty and plan.changes_nothing:
+        if self.skip_empty and plan.changes_nothing and self.format is Format.TEXT:
             return
         with ignoring_closed_output():
             if self.format is Format.EVENTS:

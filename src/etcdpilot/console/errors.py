@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 
 import click
@@ -38,6 +39,14 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
         click.echo(line, err=True)
     if error.promise:
         click.echo(f"  {more_about([error.promise])}", err=True)
+
+
+def show_in_json(what: str, exit_code: int) -> int:
+    """For an ending that stderr has shown already. Returns the exit code."""
+    if wants_json():
+        error = document(EtcdpilotError(what), Selection()) | {"exit_code": exit_code}
+        print(json.dumps({"error": error}))
+    return exit_code
 
 
 def unforeseen(error: Exception) -> EtcdpilotError:
@@ -106,8 +115,10 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
 
 def wants_json() -> bool:
     words = sys.argv[1 : sys.argv.index("--")] if "--" in sys.argv else sys.argv[1:]
-    asked = any(
-        word in ("-ojson", "--output=json") or (word == "json" and before in ("-o", "--output"))
-        for before, word in zip(["", *words], words, strict=False)
-    )
-    return asked or os.environ.get("ETCDPILOT_OUTPUT") == "json"
+    formats = [os.environ.get("ETCDPILOT_OUTPUT")]
+    for before, word in zip(["", *words], words, strict=False):
+        if before in ("-o", "--output"):
+            formats.append(word)
+        elif joined := re.fullmatch(r"(?:-o|--output=)(json|human|markdown)", word):
+            formats.append(joined[1])
+    return formats[-1] == "json"

@@ -94,13 +94,20 @@ class Verbs(SuggestingGroup):
                 formatter.write_dl(each)
 
 
+def spelling_of(parameter: click.Parameter) -> str:
+    """The name that help and advice show."""
+    return next((each for each in parameter.opts if each.startswith("--")), parameter.opts[0])
+
+
 class RenamedOption(click.Option):
-    """An option with an old or other name, written second. Help shows the first one only."""
+    """An option with former names, written after the present one. They work, but are not shown."""
+
+    def get_error_hint(self, ctx: click.Context | None) -> str:
+        return f"'{spelling_of(self)}'"
 
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
         record = super().get_help_record(ctx)
         if record is None:
             return None
-        first, *_, last = record[0].split(", ")
-        value = last.partition(" ")[2]
-        return f"{first} {value}".strip(), record[1]
+        value = record[0].split(", ")[-1].partition(" ")[2]
+        return f"{spelling_of(self)} {value}".strip(), record[1]

@@ -11,9 +11,11 @@ from typing import Any
 
 import click
 
+from etcdpilot.console.advice import FOR_PROGRAM, say
 from etcdpilot.console.endpoints import PASSWORD, ExternalCluster, choose_cluster, split
 from etcdpilot.console.selecting import select_cluster
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.selection import HostsAsked, PodsAsked
 from etcdpilot.workflows.selected import SelectedCluster
 
@@ -48,6 +50,15 @@ class Invocation:
     @property
     def prints_text(self) -> bool:
         return self.format is Format.TEXT
+
+    def print_result(self, document: object, text: Advice) -> None:
+        """The document is one line, so that it can follow events."""
+        if self.prints_text:
+            say(text)
+        else:
+            from etcdpilot.console import documents
+
+            click.echo(documents.line(document))
 
     def select_cluster(self, *, needs_hosts: bool = True) -> SelectedCluster:
         return select_cluster(self.file, self.state, needs_hosts=needs_hosts)
@@ -96,6 +107,7 @@ def with_invocation(command: Callback) -> Callback:
             given.pop("yes", False),
             given.pop("events", False),
         )
+        before[FOR_PROGRAM] = not call.prints_text
         return command(call, **given)
 
     wrapped.__dict__["takes_invocation"] = True
@@ -132,6 +144,14 @@ def together(*options: Decorator) -> Decorator:
     return lambda command: functools.reduce(lambda to, add: add(to), reversed(options), command)
 
 
+def unless_present(name: str, option: Decorator) -> Decorator:
+    def decorate(command: Callback) -> Callback:
+        present = getattr(command, "__click_params__", ())
+        return command if any(each.name == name for each in present) else option(command)
+
+    return decorate
+
+
 def remember_details(ctx: click.Context, option: click.Parameter, value: bool) -> None:
     ctx.meta[DETAILS] = value
 
@@ -147,9 +167,10 @@ FILE = together(
     click.option("-f", "--file", "own_file", metavar="FILE", help="The cluster file."),
     click.option("--state", "own_state", metavar="DIR", help="The state directory."),
 )
-OUTPUT = click.option(
+FORMATS = click.option(
     "-o", "--output", "own_output", type=click.Choice(["human", "json"]), help="Output format."
 )
+OUTPUT = unless_present("own_output", FORMATS)
 ENDPOINTS_ONLY = together(
     click.option(
         "--endpoints",
@@ -221,7 +242,8 @@ def over_ssh(name: str) -> Decorator:
 ENDPOINTS = together(ENDPOINTS_ONLY, over_ssh("--host"))
 ENDPOINTS_OR_VIA = together(ENDPOINTS_ONLY, over_ssh("--via"))  # if --host means something else
 YES = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-EVENTS = click.option("--events", is_flag=True, help="Print progress as JSON, one object per line.")
+# Of a command that changes a cluster: its JSON is the plan, then one event a line.
+EVENTS = together(OUTPUT, click.option("--events", is_flag=True, hidden=True))
 DIFF = click.option(
     "--diff",
     is_flag=True,

@@ -7,11 +7,13 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.text import mark
 from etcdpilot.model.advice import Command, Remedy
 
 if TYPE_CHECKING:
+    from etcdpilot.console.invocation import Invocation
     from etcdpilot.workflows.timers.installing import TimerChange
     from etcdpilot.workflows.timers.scheduling import Installed
 
@@ -32,7 +34,15 @@ def installed_text(installed: Installed) -> str:
     )
 
 
-def print_installed(done: TimerChange) -> None:
+def print_document(done: TimerChange) -> None:
+    files = ("installed", "removed", "recorder", "recorder_removed")
+    others = ("edited", "cron_line", "covered_by", "lacks_recorder")
+    click.echo(documents.line(documents.fields_of(done, *files, *others)))
+
+
+def print_installed(call: Invocation, done: TimerChange) -> None:
+    if not call.prints_text:
+        return print_document(done)
     if done.cron_line:
         say("Run " + Command.shell("crontab -e") + ", and add this line:", err=True)
         click.echo(done.cron_line)
@@ -62,7 +72,9 @@ def print_installed(done: TimerChange) -> None:
         say(Remedy(advice, Command("backup stream")), err=True)
 
 
-def print_removed(done: TimerChange) -> None:
+def print_removed(call: Invocation, done: TimerChange) -> None:
+    if not call.prints_text:
+        return print_document(done)
     if done.cron_line:
         say(
             "Run "

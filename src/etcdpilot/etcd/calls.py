@@ -23,6 +23,7 @@ from etcdpilot.etcd.errors import EtcdError, Failure, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
 from etcdpilot.etcd.login import TokenLogin
 from etcdpilot.etcd.methods import AUTHENTICATE, Answer, Request, RpcMethod
+from etcdpilot.libs.tracing import is_tracing, traced
 
 CONNECT_SECONDS = 2.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 0.5
@@ -56,7 +57,7 @@ class TryFailed(Exception):
 
     def __init__(self, failure: Failure) -> None:
         super().__init__(str(failure))
-        self.failure = failure
+        self.failure, self.traced_as = failure, failure.code
 
 
 class Tries:
@@ -239,7 +240,17 @@ class Calls:
                 raise
             await login.renew(self._cluster)
 
-    async def _try(
+    def _try(
+        self,
+        connection: Connection,
+        method: RpcMethod[Request, Answer],
+        request: Request,
+        limit: float,
+    ) -> Awaitable[Answer]:
+        sending = self._send(connection, method, request, limit)
+        return with_trace(connection, method.name, sending) if is_tracing() else sending
+
+    async def _send(
         self,
         connection: Connection,
         method: RpcMethod[Request, Answer],
@@ -316,7 +327,7 @@ class Calls:
         self, connection: Connection, method: RpcMethod[Request, Answer], *request: Request
     ) -> Any:
         """Open a stream to one endpoint. The caller reads and cancels it. Raises TryFailed."""
-        await self._connect(connection, method, connect_seconds())
+        await self._connect_for_stream(connection, method)
         metadata = await self.metadata(method, self.timeout)
         stream = connection.stub(method)(*request, metadata=metadata)
         STREAMS.add(stream)
@@ -326,8 +337,14 @@ class Calls:
         self, connection: Connection, method: RpcMethod[Request, Answer], request: bytes
     ) -> Any:
         """Open a stream that a thread reads: an iterator over the answers as bytes."""
-        await self._connect(connection, method, connect_seconds())
+        await self._connect_for_stream(connection, method)
         return connection.raw_stream(method, request, await self.metadata(method, self.timeout))
+
+    async def _connect_for_stream(
+        self, connection: Connection, method: RpcMethod[Request, Answer]
+    ) -> None:
+        with traced("etcd", connection.endpoint, f"{method.name} (opening the stream)"):
+            await self._connect(connection, method, connect_seconds())
 
     async def metadata(
         self, method: RpcMethod[Request, Answer], within: float
@@ -360,6 +377,11 @@ class Part:
             from etcdpilot.etcd.other_names import no_attribute
 
             raise no_attribute(self, name)
+
+
+async def with_trace(connection: Connection, call: str, sending: Awaitable[Answer]) -> Answer:
+    with traced("etcd", connection.endpoint, call):
+        return await sending
 
 
 async def cancel_and_wait(task: asyncio.Task[None] | None) -> None:

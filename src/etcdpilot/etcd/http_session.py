@@ -15,9 +15,11 @@ from typing import Self
 
 from etcdpilot.etcd import dialing
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.libs.tracing import traced
 from etcdpilot.libs.values import dataclass
 
 LARGEST = 8 * 2**20
+FIXED_PATH = re.compile(r"/v3/[a-z/]+|/(v2/)?(keys|members|stats|metrics|version|health|readyz)")
 STATUS = re.compile(r"HTTP/(\S+) (\d{3})\b")
 
 
@@ -66,6 +68,12 @@ class HttpSession:
 
         `kind`: the content type of `body`. `first`: only this many bytes of the answer are read.
         """
+        with traced("http", self.endpoint, f"{method} {without_keys(path)}"):
+            return await self._request(method, path, body, kind, first)
+
+    async def _request(
+        self, method: str, path: str, body: str, kind: str, first: int | None
+    ) -> HttpResponse:
         reader, writer = self._streams = self._streams or await self._connect()
         content = body.encode()
         lines = [f"{method} {path} HTTP/1.1", f"Host: {self.endpoint.address}", "Accept: */*"]
@@ -94,6 +102,13 @@ class HttpSession:
             limit=LARGEST,
             for_http=True,
         )
+
+
+def without_keys(path: str) -> str:
+    """The paths of the v2 API and of discovery contain keys, values and tokens."""
+    known = FIXED_PATH.match(path)
+    start = known[0] if known else "/"
+    return start if start == path else f"{start}…"
 
 
 async def get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None) -> HttpResponse:

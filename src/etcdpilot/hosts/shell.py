@@ -20,6 +20,7 @@ from etcdpilot.hosts.preopened_shell import (
     script_line,
     waiting_shell,
 )
+from etcdpilot.libs.tracing import traced
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, LockLost
 from etcdpilot.model.state.locks import printable
@@ -54,7 +55,8 @@ class Shell:
         async with self._opening:
             if self._connection is None or self._connection.is_closed():
                 try:
-                    self._connection = await log_in(self.login)
+                    with traced("ssh", self.login.host, "logging in"):
+                        self._connection = await log_in(self.login)
                 except REACHING as error:
                     raise unreachable(self.name, self.login, error) from error
                 self.connections += 1
@@ -87,13 +89,14 @@ class Shell:
             script, arguments = CHECK + script, (*self.lock.arguments, *arguments)
         elif changes:
             script = NO_CHECK + script
-        async with self._channels, self._blamed(doing, patience):
-            process = await self._begin(script, *arguments)
-            try:
-                printed = await converse(process, stdin, patience)
-            finally:
-                process.close()
-        self._judge(doing, printed)
+        with traced("ssh", self.login.host, doing):
+            async with self._channels, self._blamed(doing, patience):
+                process = await self._begin(script, *arguments)
+                try:
+                    printed = await converse(process, stdin, patience)
+                finally:
+                    process.close()
+            self._judge(doing, printed)
         self._done.append(doing)
         return printed.out
 
@@ -107,7 +110,7 @@ class Shell:
     ) -> bool:
         """Pass the output of a script that changes nothing to `into`, in pieces. HostFailed as for
         `run`. Returns False if the script ended with the status `absent`."""
-        async with self._channels, self._blamed(doing, PATIENCE):
+        async with self._traced_channel(doing), self._blamed(doing, PATIENCE):
             process = await self._begin(script, *arguments)
             try:
                 process.stdin.write_eof()
@@ -134,7 +137,7 @@ class Shell:
     async def hold(self, doing: str, script: str, *arguments: str) -> AsyncIterator[None]:
         """Run a script that ends with its input, for the time of this block. HostFailed as for
         `run`."""
-        async with self._channels:
+        async with self._traced_channel(doing):
             async with self._blamed(doing, PATIENCE):
                 process = await self._begin(script, *arguments)
             try:
@@ -146,6 +149,12 @@ class Shell:
                     finally:
                         process.close()
                 self._judge(doing, printed)
+
+    @asynccontextmanager
+    async def _traced_channel(self, doing: str) -> AsyncIterator[None]:
+        with traced("ssh", self.login.host, doing):
+            async with self._channels:
+                yield
 
     async def _begin(self, script: str, *arguments: str) -> Process:
         connection = await self.open()

@@ -85,6 +85,7 @@ async def apply(
     from etcdpilot.applying.engine import carry_out
     from etcdpilot.applying.executor import StepExecutor
     from etcdpilot.model.plans.events import Done, PlanBecameStale
+    from etcdpilot.workflows.time_limit import TIME_LIMIT
 
     context.state.keep_assumed()
     note_newcomers(context.wanted, context.state)
@@ -98,17 +99,24 @@ async def apply(
         recorded,
     )
     executor.lock = context.lock
+
+    def after_step(done: int, steps: int) -> None:
+        if require_going_on is not None:
+            require_going_on(done, steps)
+        TIME_LIMIT.require_time(agreed, done)
+
     try:
-        async for event in carry_out(agreed, executor, require_going_on):
-            if isinstance(event, Done):
-                context.done.append(event.step)
-            yield event
-            if isinstance(event, PlanBecameStale):
-                raise StalePlanError(
-                    f"The cluster changed before step {event.number}, so this step was not carried out.",
-                    why=f"The plan expected: {event.relied_on}. Now: {event.observed}.",
-                    remedy="Run the same command again. It makes a new plan from the current state.",
-                )
+        with TIME_LIMIT.postponed():
+            async for event in carry_out(agreed, executor, after_step):
+                if isinstance(event, Done):
+                    context.done.append(event.step)
+                yield event
+                if isinstance(event, PlanBecameStale):
+                    raise StalePlanError(
+                        f"The cluster changed before step {event.number}, so this step was not carried out.",
+                        why=f"The plan expected: {event.relied_on}. Now: {event.observed}.",
+                        remedy="Run the same command again. It makes a new plan from the current state.",
+                    )
     finally:
         context.connection = executor.connection
         if context.lock is not None:

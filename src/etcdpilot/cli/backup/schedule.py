@@ -76,7 +76,7 @@ def schedule(
     chosen, when = call.select_cluster(needs_hosts=on_members), schedule_ or when or ""
     if removing:
         (remove_from_members if on_members else remove_here)(call, chosen)
-    elif on_members or (not (cron or call.yes or call.events) and asked_for_members(chosen)):
+    elif on_members or (not (cron or call.yes) and call.prints_text and asked_for_members(chosen)):
         install_on_members(call, chosen, when, keep)
     else:
         install_here(call, chosen, when, keep, cron=cron)
@@ -122,10 +122,10 @@ def install_here(
     if not keep and (chosen.wanted.backup is None or chosen.wanted.backup.keep is None):
         keeping = Command("backup schedule --keep 14d {}", ["--cron"] if cron else [])
         say("! No backup is deleted. To keep those of 14 days only:  " + keeping, err=True)
-    print_installed(done)
+    print_installed(call, done)
     if done.installed:
         place = store_of(chosen.wanted, chosen.state.absolute()).url.removeprefix("file://")
-        click.echo(f"  The backups go to {place}")
+        say(f"  The backups go to {place}")
 
 
 def remove_here(call: Invocation, chosen: SelectedCluster) -> None:
@@ -134,7 +134,7 @@ def remove_here(call: Invocation, chosen: SelectedCluster) -> None:
     done = asyncio.run(
         remove_timer(chosen, partial(continue_as_root, yes=call.yes), of_backups=True)
     )
-    print_removed(done)
+    print_removed(call, done)
     if done.edited:
         note_removal(chosen)
 

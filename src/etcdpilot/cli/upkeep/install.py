@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.as_root import continue_as_root
 from etcdpilot.console.invocation import (
     FILE,
+    OUTPUT,
     Invocation,
     shared,
 )
@@ -24,7 +26,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@shared(FILE)
+@shared(FILE, OUTPUT)
 @click.option(
     "--every",
     "schedule",
@@ -50,12 +52,12 @@ def install(
 
     chosen = call.select_cluster(needs_hosts=False)
     if removing:
-        print_removed(asyncio.run(remove_timer(chosen, continue_as_root, of_backups=False)))
+        print_removed(call, asyncio.run(remove_timer(chosen, continue_as_root, of_backups=False)))
         return
     job = upkeep_job(chosen, schedule)
     if not cron:
         check_as_root(chosen, job, force=force)
-    print_installed(asyncio.run(install_timer(chosen, job, cron=cron)))
+    print_installed(call, asyncio.run(install_timer(chosen, job, cron=cron)))
 
 
 def check_as_root(chosen: SelectedCluster, job: Job, *, force: bool) -> None:
@@ -67,7 +69,7 @@ def check_as_root(chosen: SelectedCluster, job: Job, *, force: bool) -> None:
         Remedy("Or print a line for your crontab:", Command("upkeep install --cron", again=True))
     )
     try:
-        click.echo(asyncio.run(try_out(chosen, job)))
+        say(asyncio.run(try_out(chosen, job)))
     except HostFailed as error:
         if not force:
             error.advice = Remedy("To install the timer anyway, add --force.")

@@ -9,6 +9,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.groups import Verbs
+from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.addresses import MemberUrl, bracketed
 from etcdpilot.model.advice import Command
@@ -41,7 +42,9 @@ def discovery() -> None:
 @click.option(
     "--poll-seconds", default=60.0, hidden=True
 )  # how long a member is kept waiting; tests shorten it
+@shared(OUTPUT)
 def serve(
+    call: Invocation,
     listen: str,
     data: str | None,
     cert: str,
@@ -67,7 +70,10 @@ def serve(
     settings = DiscoverySettings(host, port, place, cert, key, public, forget_days, poll_seconds)
 
     def say_where() -> None:
-        click.echo(f"Discovery service: {settings.base}    tokens are stored in {place}")
+        call.print_result(
+            {"url": settings.base, "data": place},
+            f"Discovery service: {settings.base}    tokens are stored in {place}",
+        )
         say(
             "To create a token for three members: "
             + Command.shell("curl {}/new?size=3", settings.base)
@@ -95,7 +101,9 @@ def serve(
 @click.option("--cacert", default=None, help="CA certificate to verify the service or etcd.")
 @click.option("--cert", default=None, help="Client certificate for --endpoints.")
 @click.option("--key", default=None, help="Key of the client certificate.")
+@shared(OUTPUT)
 def new(
+    call: Invocation,
     size: int,
     url: str | None,
     v2_keys: str | None,
@@ -113,14 +121,17 @@ def new(
             "etcdpilot needs exactly one place for the token.",
             remedy="Pass one of --url, --v2 or --endpoints.",
         )
-    if url:
-        click.echo(clean(asyncio.run(making.new_at_service(url, size, cacert))))
-    elif v2_keys:
-        click.echo(asyncio.run(making.new_in_v2_keys(v2_keys, size, cacert)))
+    if url or v2_keys:
+        create = making.new_at_service if url else making.new_in_v2_keys
+        made = asyncio.run(create(asked[0], size, cacert))
+        call.print_result({"discovery": made}, clean(made))
     else:
         places = tuple(each.strip() for each in (endpoints or "").split(","))
         token = asyncio.run(making.new_in_etcd(places, size, cacert, cert, key))
-        click.echo(f"--discovery-token={token} --discovery-endpoints={','.join(places)}")
+        call.print_result(
+            {"discovery_token": token, "discovery_endpoints": places},
+            f"--discovery-token={token} --discovery-endpoints={','.join(places)}",
+        )
 
 
 def address(text: str) -> tuple[str, int]:

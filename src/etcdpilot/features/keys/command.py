@@ -170,12 +170,17 @@ def put(
 @of_cluster
 @click.argument("names", metavar="KEY", nargs=-1, type=click.UNPROCESSED)
 @PREFIX
-@click.option(
-    "--yes", is_flag=True, help="Required only if the command would delete all keys of the cluster."
-)
-def delete(where: KeyCluster, output: str, names: tuple[str, ...], prefix: bool) -> None:
+@click.option("--dry-run", is_flag=True, help="List the keys, and change nothing.")
+@click.option("--yes", is_flag=True, help="Confirm the deletion of all keys of the cluster.")
+def delete(
+    where: KeyCluster, output: str, names: tuple[str, ...], prefix: bool, dry_run: bool
+) -> None:
     """Delete a key. Exits with 1 if it does not exist."""
     key = only(names, "del", optional=prefix)
+    if dry_run:
+        from etcdpilot.features.keys.dry_delete import list_doomed
+
+        sys.exit(0 if asyncio.run(list_doomed(where, key, prefix, output == "json")) else 1)
     if prefix and not key and not where.yes:
         raise Refused(
             "This would delete all keys of the cluster.", remedy="To delete them, add --yes."

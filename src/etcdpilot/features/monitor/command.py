@@ -14,6 +14,7 @@ from etcdpilot.console.groups import Verbs
 from etcdpilot.console.invocation import (
     ENDPOINTS_ONLY,
     FILE,
+    OUTPUT,
     Invocation,
     shared,
 )
@@ -130,7 +131,7 @@ def grafana(call: Invocation, without_export: bool) -> None:
 
 
 @monitor.command()
-@shared(FILE, ENDPOINTS_ONLY)
+@shared(FILE, OUTPUT, ENDPOINTS_ONLY)
 @click.option(
     "--listen",
     default=LISTEN,
@@ -160,10 +161,16 @@ def export(call: Invocation, listen: str, textfile: str | None, every: float) ->
     from etcdpilot.features.monitor.looking import RepeatedLook
 
     looks = RepeatedLook(call.file, call.state, call.external)
+
+    def announce(**result: str) -> None:
+        if call.wants_json and textfile != "-":
+            click.echo(json.dumps(result))
+
     if textfile:
         asyncio.run(write_once(looks, textfile))
+        announce(file=textfile)
     else:
-        asyncio.run(serve(looks, listen, every))
+        asyncio.run(serve(looks, listen, every, lambda url: announce(url=url)))
 
 
 def monitored_cluster(

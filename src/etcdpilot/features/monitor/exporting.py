@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import NoReturn
 
@@ -51,13 +51,16 @@ async def write_once(looks: RepeatedLook, path: str) -> None:
         raise SpecError(f"{path} cannot be written.", why=f"{error.strerror}.") from None
 
 
-async def serve(looks: RepeatedLook, listen: str, every: float) -> NoReturn:
+async def serve(
+    looks: RepeatedLook, listen: str, every: float, listening: Callable[[str], None]
+) -> NoReturn:
     """Until it is ended. If a look fails, the metrics of the one before stay, with their time."""
     latest, registry = Latest(), CollectorRegistry()
     registry.register(latest)
     latest.metrics = tuple(metrics_of(await looks.look()))
     start(listen, registry)
     click.echo(f"Metrics: http://{listen}/metrics", err=True)
+    listening(f"http://{listen}/metrics")
     comparing = asyncio.create_task(compare_seldom(looks, every))
     while True:
         await asyncio.sleep(every)

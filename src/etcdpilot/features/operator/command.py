@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.groups import Verbs
+from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import StalePlanError
 
@@ -93,7 +94,9 @@ def distinct(names: tuple[str, ...]) -> tuple[str, ...]:
 )
 @click.option("--metrics-port", type=click.IntRange(1, 65535), help="Serve metrics on this port.")
 @click.option("--metrics-address", default="127.0.0.1", show_default=True, help="Its address.")
+@shared(OUTPUT)
 def run(
+    call: Invocation,
     watched: tuple[str, ...],
     image: str | None,
     context: str,
@@ -121,13 +124,16 @@ def run(
     if metrics_port is not None:
         serve_metrics(metrics, metrics_address, metrics_port)
     settings = OperatorSettings(distinct(watched), image or "", str(home), context)
+    if call.wants_json:  # its log goes to stderr
+        call.print_result({"namespaces": distinct(watched) or None}, "")
     asyncio.run(supervise(api, settings, metrics))
 
 
 @operator.command(context_settings={"ignore_unknown_options": True})
 @click.argument("resource", metavar="NAMESPACE/NAME")
 @click.argument("words", nargs=-1, required=True, metavar="COMMAND…")
-def request(resource: str, words: tuple[str, ...]) -> None:
+@shared(OUTPUT)
+def request(call: Invocation, resource: str, words: tuple[str, ...]) -> None:
     """Ask the operator to plan a restore, a recovery or `destroy`.
 
     COMMAND is `restore NAME`, `restore latest`, `restore --at TIME`, `recover quorum` or `destroy`,
@@ -135,7 +141,6 @@ def request(resource: str, words: tuple[str, ...]) -> None:
     """
     from datetime import UTC, datetime
 
-    from etcdpilot.console.advice import say
     from etcdpilot.features.operator.requests import read_request
     from etcdpilot.model.spec.resources import REQUEST
     from etcdpilot.workflows.resources import ETCD_CLUSTER, find_resource
@@ -144,26 +149,28 @@ def request(resource: str, words: tuple[str, ...]) -> None:
     api, name, _ = find_resource(resource)
     change = {"metadata": {"annotations": {REQUEST: asked}}}
     api.blocking(api.patch(ETCD_CLUSTER, name.namespace, name.name, change))
-    say(
+    call.print_result(
+        {"resource": name.key, "request": asked},
         Remedy(
             "The operator makes the plan. To see it, and to approve it:",
             Command("operator approve {}", resource),
-        )
+        ),
     )
 
 
 @operator.command()
 @click.argument("resource", metavar="NAMESPACE/NAME")
 @click.argument("digest", required=False)
-def approve(resource: str, digest: str | None) -> None:
+@shared(OUTPUT)
+def approve(call: Invocation, resource: str, digest: str | None) -> None:
     """Show the plan that waits for a person, and approve it.
 
     With the DIGEST of the plan, nothing is asked.
     """
     import sys
 
-    from etcdpilot.console.advice import say
     from etcdpilot.console.dialog import confirm
+    from etcdpilot.console.documents import fields_of
     from etcdpilot.features.operator.waiting import waiting_plan
     from etcdpilot.model.errors import Refused
     from etcdpilot.model.spec.resources import APPROVE
@@ -171,7 +178,8 @@ def approve(resource: str, digest: str | None) -> None:
 
     api, name, found = find_resource(resource)
     approval = waiting_plan(api, name, found)
-    click.echo(plan_text(approval))
+    plan = fields_of(approval, "digest", "request", "steps", "warnings")
+    call.print_result(plan, plan_text(approval))
     approving = Command("operator approve {} {}", resource, approval.digest)
     if digest is None and not sys.stdin.isatty():
         raise Refused("The plan is not approved yet.", remedy=Remedy("To approve it:", approving))
@@ -184,7 +192,8 @@ def approve(resource: str, digest: str | None) -> None:
         )
     change = {"metadata": {"annotations": {APPROVE: approval.digest}}}
     api.blocking(api.patch(ETCD_CLUSTER, name.namespace, name.name, change))
-    say(Remedy("Approved. To follow the operator:", name.kubectl("get", "--watch")))
+    following = Remedy("Approved. To follow the operator:", name.kubectl("get", "--watch"))
+    call.print_result({"resource": name.key, "approved": approval.digest}, following)
 
 
 def plan_text(approval: Approval) -> str:

@@ -1,0 +1,114 @@
+"""What every command gets without asking for it: --verbose, --timeout, and help that breaks no
+word."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import partial
+
+import click
+
+TIMED_OUT = "timed out"  # in `Context.obj`: the error
+UNBROKEN_HYPHEN = "\u2011"
+
+
+class WholeWords(click.HelpFormatter):
+    """click would continue `--yes-i-mean` in the next line after any of its hyphens."""
+
+    def write_usage(self, prog: str, args: str = "", prefix: str | None = None) -> None:
+        super().write_usage(prog, unbroken(args), prefix)
+
+    def write_text(self, text: str) -> None:
+        super().write_text(unbroken(text))
+
+    def write_dl(
+        self, rows: Iterable[tuple[str, str]], col_max: int = 30, col_spacing: int = 2
+    ) -> None:
+        super().write_dl([(name, unbroken(text)) for name, text in rows], col_max, col_spacing)
+
+    def getvalue(self) -> str:
+        return super().getvalue().replace(UNBROKEN_HYPHEN, "-")
+
+
+def unbroken(text: str) -> str:
+    return text.replace("-", UNBROKEN_HYPHEN)
+
+
+class CommandContext(click.Context):
+    formatter_class = WholeWords
+
+
+def show_requests(ctx: click.Context, option: click.Parameter, is_wanted: bool) -> None:
+    if not is_wanted or ctx.resilient_parsing:
+        return
+    import logging
+
+    from etcdpilot.libs.tracing import REQUESTS, is_tracing
+    from etcdpilot.model.sentences import clean
+
+    class ToStderr(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            with suppress(OSError):  # a closed pipe must not end a change
+                click.echo(clean(record.getMessage()), err=True)
+
+    if not is_tracing():
+        REQUESTS.addHandler(handler := ToStderr())
+        REQUESTS.setLevel(logging.DEBUG)
+        ctx.find_root().call_on_close(partial(REQUESTS.removeHandler, handler))
+        ctx.find_root().call_on_close(partial(REQUESTS.setLevel, logging.NOTSET))
+
+
+def limit_time(ctx: click.Context, option: click.Parameter, text: str | None) -> None:
+    if text is None or ctx.resilient_parsing:
+        return
+    from etcdpilot.console.errors import show
+    from etcdpilot.model.spec.backups import duration_of
+    from etcdpilot.workflows.time_limit import TIME_LIMIT
+
+    limit, call = duration_of(f"{text}s" if text.isdecimal() else text), ctx.ensure_object(dict)
+    if not limit:
+        raise click.BadParameter("write at least one second, such as 30s, 10m or 1h.")
+    if TIMED_OUT in call:
+        raise click.BadParameter("it was given twice.")
+
+    def give_up() -> None:
+        show(call[TIMED_OUT], call)
+        sys.stdout.flush()
+        os._exit(call[TIMED_OUT].exit_code)
+
+    call[TIMED_OUT] = None
+    expired = partial(call.__setitem__, TIMED_OUT)
+    ctx.find_root().with_resource(TIME_LIMIT.running(limit.total_seconds(), expired, give_up))
+
+
+COMMON_OPTIONS: list[click.Parameter] = [
+    click.Option(
+        ["--verbose"],
+        is_flag=True,
+        callback=show_requests,
+        help="Show each request to a host, to etcd or to Kubernetes with its duration, on stderr.",
+        expose_value=False,
+    ),
+    click.Option(
+        ["--timeout"],
+        metavar="DURATION",
+        callback=limit_time,
+        help="Give up after this time, such as 30s or 10m. A change first reaches a safe step.",
+        expose_value=False,
+    ),
+]
+
+
+def with_conventions(command: click.Command) -> click.Command:
+    """Also for the commands below it. One that passes its options on to another program gets ours
+    only before its name."""
+    is_new, command.context_class = command.context_class is not CommandContext, CommandContext
+    if isinstance(command, click.Group):
+        for each in command.commands.values():
+            with_conventions(each)
+    elif is_new and not command.context_settings.get("ignore_unknown_options"):
+        command.params += COMMON_OPTIONS
+    return command

@@ -1,0 +1,102 @@
+"""Every command prints nothing but JSON for `-o json`, whether it succeeds or fails."""
+
+import shlex
+from itertools import chain
+
+import click
+import pytest
+
+from tests.commands_by_output import (
+    IN_KUBERNETES,
+    LOCAL,
+    SIMULATED,
+    WITHOUT_JSON,
+    documents_in,
+    every_command,
+)
+from tests.simulation.actions import fault
+
+COMMANDS = {name: x for name, x, _ in every_command() if not isinstance(x, click.Group)}
+WITH_JSON = (*SIMULATED, *LOCAL, *IN_KUBERNETES)
+
+
+def prepare(user, step):
+    match step:
+        case "!run_timers":
+            user.world.run_timers()
+        case "!sign":
+            user.site.sign_requests()
+        case "!lose_state":
+            user.site.lose_local_state()
+        case "!lose_keys":
+            for key in user.site.state.glob("authorities/*.key"):
+                key.unlink()
+        case "!lose_two":
+            fault(user, "lose", 0)
+            fault(user, "lose", 1)
+        case "!damage_all":
+            for number in range(3):
+                fault(user, "damage", number)
+
+
+def test_every_command_is_run_with_json_or_has_a_reason_to_print_none():
+    """See tests/commands_by_output.py."""
+    assert sorted(chain(WITH_JSON, *WITHOUT_JSON.values())) == sorted(COMMANDS)
+
+
+@pytest.mark.parametrize("name", SIMULATED)
+def test_a_command_that_succeeds_prints_json(begin, name):
+    *steps, last = SIMULATED[name]
+    user = begin(**({"tls": "requested"} if "!request_certificates" in steps else {}))
+    site = user.site
+    places = {
+        "home": site.home,
+        "etcd": site.root / "etcd",
+        "signed": shlex.join(site.signed_files),
+    }
+    for step in steps:
+        if step.startswith("!"):
+            prepare(user, step)
+        else:
+            site.must(*shlex.split(step.format(**places)))
+    user.announce(name, ())
+    result = site.run([*shlex.split(last.format(**places)), "-o", "json"])
+    assert result.code == 0, result.text
+    assert documents_in(result.out)
+
+
+def test_a_mistake_on_the_command_line_and_a_missing_file_are_errors_in_json(begin):
+    site = begin().site
+    for name in WITH_JSON:
+        mistakes = [["--timeout", "never"] if name != "operator request" else []]
+        if any("--file" in each.opts for each in COMMANDS[name].params):
+            mistakes.append(["-f", "missing.yaml"])
+        for mistake in mistakes:
+            result = site.run([*name.split(), "-o", "json", *mistake])
+            (document,) = documents_in(result.out)
+            assert document["error"]["exit_code"] == result.code == 2, result.text
+            assert "-o" not in document["error"]["what"].split(), result.text
+
+
+def test_a_change_that_is_refused_or_fails_ends_with_an_error_in_json(begin):
+    user = begin()
+    fault(user, "lose", 0)
+    for command in ("restart", "member remove etcd-1", "defrag --all", "logs etcd-0"):
+        result = user.site.run(["-o", "json", *command.split()])
+        assert documents_in(result.out)[-1]["error"]["exit_code"] == result.code > 1
+
+
+@pytest.mark.parametrize("command", ["member add etcd-3 192.0.2.13", "member remove etcd-2"])
+def test_what_is_left_to_do_by_hand_stays_out_of_the_json(begin, command):
+    user = begin(origin="external", tls="off")
+    result = user.site.run([*command.split(), "-o", "json"])
+    assert result.code == 0 and documents_in(result.out)[0]["changes"]
+    assert len(result.text) > len(result.out)
+
+
+def test_the_former_option_for_events_prints_the_same(begin):
+    def events(*option):
+        printed = begin().site.run(["restart", "--member", "etcd-0", *option]).out
+        return [(each.get("event"), each.get("step")) for each in documents_in(printed)]
+
+    assert events("--events") == events("-o", "json")

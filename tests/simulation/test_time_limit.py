@@ -1,0 +1,34 @@
+"""--timeout during a change. Here it has always expired, so each run does as little as it may."""
+
+import pytest
+
+from etcdpilot.workflows.time_limit import TIME_LIMIT
+
+TIMED_OUT = 124
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "member add etcd-3 192.0.2.13",
+        "member replace etcd-2 192.0.2.13",
+        "member remove etcd-2",
+        "migrate --to 192.0.2.13 --to 192.0.2.14 --to 192.0.2.15",
+        "upgrade 3.5.36 --etcd-dir {etcd}/3.5.36",
+        "pki rotate-ca",
+        "restore latest",
+    ],
+)
+def test_the_cluster_works_whenever_a_change_stops_and_the_same_command_finishes_it(
+    begin, monkeypatch, command
+):
+    user = begin()
+    monkeypatch.setattr(TIME_LIMIT, "_seconds", 1.0)
+    codes = []
+    while codes[-1:] in ([], [TIMED_OUT]) and len(codes) < 20:
+        codes.append(user.type(command.format(etcd=user.site.root / "etcd")).code)
+        user.world.settle()
+        assert user.world.leader and len(user.world.processes) >= 3 - ("remove" in command)
+    assert codes[-1] == 0, "\n".join(user.transcript[-6:])
+    assert (TIMED_OUT in codes) == (not command.startswith(("member remove", "restore")))
+    assert user.type("plan --exit-code").code == 0, user.transcript[-1]
