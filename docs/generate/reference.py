@@ -4,13 +4,15 @@ variables, exit codes, and what the messages mean."""
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import click
 
 from docs.generate.input_limits import INNER_LIMITS, INPUT_LIMITS
+from docs.generate.markdown import code, escape, table
+from docs.generate.python_reference import python_page
 from docs.generate.texts import EXIT_CODES, TROUBLESHOOTING, VARIABLES
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.schema_document import json_schema
@@ -33,6 +35,7 @@ def write_reference(folder: Path) -> None:
         "cluster-file.md": cluster_file_page(json_schema()),
         "environment.md": environment_page(),
         "input-limits.md": input_limits_page(),
+        "python.md": python_page(),
         "codes.md": codes_page(),
         "troubleshooting.md": troubleshooting_page(),
     }
@@ -289,22 +292,3 @@ def readable(expression: str) -> str:
     text = re.sub(r"(?<!\\)\((?:[^()\\]|\\.)*\)|\.\*|\\S\+\??", "…", text)
     text = re.sub(r"-\+…", "-…", text).replace("……", "… ")
     return re.sub(r"\\(.)", r"\1", text).strip().removesuffix(":")
-
-
-def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    lines = [heads, ["---"] * len(heads), *rows]
-    return "\n".join("| " + " | ".join(line) + " |" for line in lines)
-
-
-def code(text: str) -> str:
-    return f"`{text}`".replace("|", "\\|")
-
-
-def escape(text: str) -> str:
-    """A text of etcdpilot as Markdown. Only its backticks are markup."""
-    parts = re.split(r"(`[^`]*`)", " ".join(text.split()))
-    kept = [
-        part if part.startswith("`") else re.sub(r"([\\*_<>\[\]$])", r"\\\1", part)
-        for part in parts
-    ]
-    return "".join(kept).replace("|", "\\|")

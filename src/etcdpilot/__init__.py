@@ -37,6 +37,29 @@ _PLACES = {
     "EventType": "model.etcd.answers",
     "WatchEvent": "model.etcd.answers",
     "WatchProgress": "model.etcd.answers",
+    "Watcher": "etcd.watch",
+    "SyncWatcher": "etcd.sync_client",
+    "SyncMirror": "etcd.sync_client",
+    "KeptLease": "etcd.keep_alive",
+    "Endpoint": "etcd.endpoints",
+    "OutOfSpace": "etcd.errors",
+    "Header": "model.etcd.answers",
+    "RangeResult": "model.etcd.answers",
+    "PutResult": "model.etcd.answers",
+    "DeleteResult": "model.etcd.answers",
+    "TxnResult": "model.etcd.answers",
+    "LeaseTimeToLive": "model.etcd.answers",
+    "MemberEntry": "model.etcd.answers",
+    "MemberList": "model.etcd.answers",
+    "MemberAdded": "model.etcd.answers",
+    "MemberStatus": "model.etcd.answers",
+    "Alarm": "model.etcd.answers",
+    "AlarmType": "model.etcd.answers",
+    "HashOfKeys": "model.etcd.answers",
+    "AuthStatus": "model.etcd.answers",
+    "Access": "model.etcd.answers",
+    "Permission": "model.etcd.answers",
+    "Lease": "model.etcd.answers",
 }
 
 TYPE_CHECKING = False
@@ -47,23 +70,46 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.connecting import connect as connect
     from etcdpilot.etcd.connecting import connect_sync as connect_sync
     from etcdpilot.etcd.copies import Mirror as Mirror
+    from etcdpilot.etcd.endpoints import Endpoint as Endpoint
     from etcdpilot.etcd.errors import Compacted as Compacted
     from etcdpilot.etcd.errors import Denied as Denied
     from etcdpilot.etcd.errors import EtcdError as EtcdError
     from etcdpilot.etcd.errors import Lost as Lost
     from etcdpilot.etcd.errors import NotFound as NotFound
+    from etcdpilot.etcd.errors import OutOfSpace as OutOfSpace
     from etcdpilot.etcd.errors import Rejected as Rejected
     from etcdpilot.etcd.errors import Unavailable as Unavailable
     from etcdpilot.etcd.errors import UnknownOutcome as UnknownOutcome
+    from etcdpilot.etcd.keep_alive import KeptLease as KeptLease
     from etcdpilot.etcd.sync_client import SyncClient as SyncClient
+    from etcdpilot.etcd.sync_client import SyncMirror as SyncMirror
+    from etcdpilot.etcd.sync_client import SyncWatcher as SyncWatcher
     from etcdpilot.etcd.txn import Delete as Delete
     from etcdpilot.etcd.txn import Get as Get
     from etcdpilot.etcd.txn import If as If
     from etcdpilot.etcd.txn import Put as Put
     from etcdpilot.etcd.txn import SortBy as SortBy
     from etcdpilot.etcd.txn import Txn as Txn
+    from etcdpilot.etcd.watch import Watcher as Watcher
     from etcdpilot.libs.key_value import KeyValue as KeyValue
+    from etcdpilot.model.etcd.answers import Access as Access
+    from etcdpilot.model.etcd.answers import Alarm as Alarm
+    from etcdpilot.model.etcd.answers import AlarmType as AlarmType
+    from etcdpilot.model.etcd.answers import AuthStatus as AuthStatus
+    from etcdpilot.model.etcd.answers import DeleteResult as DeleteResult
     from etcdpilot.model.etcd.answers import EventType as EventType
+    from etcdpilot.model.etcd.answers import HashOfKeys as HashOfKeys
+    from etcdpilot.model.etcd.answers import Header as Header
+    from etcdpilot.model.etcd.answers import Lease as Lease
+    from etcdpilot.model.etcd.answers import LeaseTimeToLive as LeaseTimeToLive
+    from etcdpilot.model.etcd.answers import MemberAdded as MemberAdded
+    from etcdpilot.model.etcd.answers import MemberEntry as MemberEntry
+    from etcdpilot.model.etcd.answers import MemberList as MemberList
+    from etcdpilot.model.etcd.answers import MemberStatus as MemberStatus
+    from etcdpilot.model.etcd.answers import Permission as Permission
+    from etcdpilot.model.etcd.answers import PutResult as PutResult
+    from etcdpilot.model.etcd.answers import RangeResult as RangeResult
+    from etcdpilot.model.etcd.answers import TxnResult as TxnResult
     from etcdpilot.model.etcd.answers import WatchEvent as WatchEvent
     from etcdpilot.model.etcd.answers import WatchProgress as WatchProgress
 

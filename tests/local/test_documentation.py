@@ -114,6 +114,10 @@ def test_the_programs_on_the_page_about_python_run(new_etcd_cluster: Any) -> Non
 == errors.py
 == leading.py
 led and wrote: True
+== listing.py
+listed jobs/1
+put jobs/2
+delete jobs/2
 == start.py
 blue with lock revision N
 services/web/1 10.0.0.1:80

@@ -56,7 +56,8 @@ class Client(core.CoreClient, Kv):
 
         If the lock cannot be kept, the block is cancelled before somebody else can have it, and
         Lost is raised. After a crash the lock is free within `ttl` seconds. `wait`: raise
-        TimeoutError after this many seconds. `etcdctl lock NAME` uses the same lock."""
+        TimeoutError after this many seconds. `etcdctl lock NAME` uses the same lock. Locks are
+        not reentrant."""
         from etcdpilot.etcd.claims import Lock
 
         return Lock(self, name, value, ttl, wait)

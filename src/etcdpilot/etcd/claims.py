@@ -23,6 +23,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import RangeResult
 
 PAUSE = 0.2
+HELD_HERE: set[bytes] = set()  # the keys of the locks that this process has
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +55,7 @@ class LockClaim:
         self._client, self._name, self._value, self._ttl = client, name, value, ttl
         self._prefix = queue_of(name)
         self._queued = False
+        self._holder = b""  # its key, when we began to wait
         self._cleanup = AsyncExitStack()
 
     async def acquire(self, wait: float | None) -> Held:
@@ -71,6 +73,8 @@ class LockClaim:
                         if held is not None and not lease.over:
                             guard = self._client._calls.spawn(self._notice_deletion(held, lease))
                             stack.callback(guard.cancel)
+                            HELD_HERE.add(held.key.encode())
+                            stack.callback(HELD_HERE.discard, held.key.encode())
                             self._cleanup = stack.pop_all()
                             return held
                 except (Unavailable, UnknownOutcome):
@@ -106,6 +110,7 @@ class LockClaim:
         if first.kvs[0].create_revision == created:
             return held
         self._require_lock(first.kvs[0])
+        self._holder = first.kvs[0].key
         while not lease.over:
             try:
                 async with asyncio.timeout_at(until), CancelWhen(lease.lost):
@@ -157,7 +162,10 @@ class LockClaim:
                 await asyncio.sleep(PAUSE)
 
     def _too_late(self) -> TimeoutError:
-        return TimeoutError(f"{self._name} is still held by another")
+        text = f"{self._name} is still held by another"
+        if self._holder in HELD_HERE:
+            text += " block of this process. Locks are not reentrant."
+        return TimeoutError(text)
 
 
 async def until_deleted(client: CoreClient, key: KeyValue, revision: int) -> None:

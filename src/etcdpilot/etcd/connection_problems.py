@@ -13,14 +13,13 @@ from dataclasses import replace
 from etcdpilot.etcd import dialing
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
-from etcdpilot.etcd.errors import Failure, TlsProblem
+from etcdpilot.etcd.errors import CLOSED, Failure, TlsProblem
 from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.model.unreachable import NoAnswer
 
 # OpenSSL's X509_V_ERR_ numbers, and its names of errors.
 NOT_YET_VALID, EXPIRED, NAME_MISMATCH, ADDRESS_MISMATCH = 9, 10, 62, 64
 NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG")
-CLOSED = "it closed the connection"
 
 
 async def find_connection_problem(endpoint: Endpoint, tls: Tls | None, within: float) -> Failure:

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from enum import Enum
 
 from etcdpilot.etcd.errors import (
+    CLOSED,
     Compacted,
     Denied,
     EtcdError,
@@ -66,6 +67,7 @@ TEMPORARY = (
     "cluster version not found during downgrade",
 )
 TOO_LARGE = ("request is too large", "larger than max", "too many operations")
+MAY_USE_TLS = "It may use TLS. Then write https:// in the endpoints, and pass the certificates."
 LIMITS = "1.5 MiB (--max-request-bytes) and 128 operations (--max-txn-ops) in a request."
 DENIED = ("permission denied", "authentication failed", *STALE_TOKEN)
 ABOUT_USERS = tuple(
@@ -162,8 +164,16 @@ def _unavailable(call: str, failures: tuple[Failure, ...]) -> Unavailable:
         if len(latest) > 1
         else f"{latest[-1].endpoint} did not accept the request.",
         *latest,
-        remedy=Remedy("To find the cause:", Command("doctor")),
+        remedy=Remedy(
+            MAY_USE_TLS if all(map(_may_use_tls, latest)) else "",
+            "To find the cause:",
+            Command("doctor"),
+        ),
     )
+
+
+def _may_use_tls(failure: Failure) -> bool:
+    return failure.endpoint.startswith("http:") and failure.text == CLOSED
 
 
 def _latest_of_each_endpoint(failures: Iterable[Failure]) -> tuple[Failure, ...]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from typing import Never
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import reading
@@ -10,6 +11,7 @@ from etcdpilot.etcd.calls import Part
 from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.etcd.keys import HasLeaseId, as_bytes, key_range, lease_id
 from etcdpilot.etcd.methods import COMPACT, DELETE_RANGE, PUT, RANGE, RANGE_LOCAL, TXN, TXN_OF_READS
+from etcdpilot.etcd.other_names import no_argument
 from etcdpilot.etcd.paging import Pager
 from etcdpilot.etcd.txn import (
     Delete,
@@ -18,6 +20,7 @@ from etcdpilot.etcd.txn import (
     Put,
     SortBy,
     Txn,
+    all_of,
     delete_request,
     request_of,
     set_order,
@@ -32,13 +35,18 @@ class Kv(Part):
 
     async def get(
         self,
+        /,
         key: str | bytes,
         *,
         revision: int = 0,
         serializable: bool = False,
         timeout: float | None = None,
+        **unknown: Never,
     ) -> KeyValue | None:
-        """One key with its value, or None if it does not exist."""
+        """One key with its value, or None if it does not exist. For several, see `range` and
+        `scan`."""
+        if unknown:
+            raise no_argument("get", next(iter(unknown)))
         request = pb.RangeRequest(key=as_bytes(key, "key"))
         if revision:  # each argument of a message takes time, and no call is more frequent
             request.revision = revision
@@ -141,6 +149,7 @@ class Kv(Part):
 
     async def put(
         self,
+        /,
         key: str | bytes,
         value: str | bytes,
         *,
@@ -148,10 +157,13 @@ class Kv(Part):
         previous: bool = False,
         timeout: float | None = None,
         repeat: bool = False,
+        **unknown: Never,
     ) -> PutResult:
         """Write a key. `previous` returns what was there. `repeat`: if no answer comes, write again
         at another member, instead of raising UnknownOutcome; for values that may be written twice.
         """
+        if unknown:
+            raise no_argument("put", next(iter(unknown)))
         request = pb.PutRequest(key=as_bytes(key, "key"), value=as_bytes(value, "value"))
         if lease is not None:
             request.lease = lease_id(lease)
@@ -202,16 +214,18 @@ class Kv(Part):
 
     async def txn(
         self,
-        when: Sequence[If] = (),
-        then: Sequence[Get | Put | Delete | Txn] = (),
-        otherwise: Sequence[Get | Put | Delete | Txn] = (),
+        when: If | Sequence[If] = (),
+        then: Get | Put | Delete | Txn | Sequence[Get | Put | Delete | Txn] = (),
+        otherwise: Get | Put | Delete | Txn | Sequence[Get | Put | Delete | Txn] = (),
         *,
         timeout: float | None = None,
         repeat: bool = False,
     ) -> TxnResult:
         """If all of `when` holds, do `then`, otherwise `otherwise`, at one revision:
-        `txn([If.missing("a")], [Put("a", "1")], [Get("a")])`. `repeat` as for `put`."""
-        txn = Txn(tuple(when), tuple(then), tuple(otherwise))
+        `txn([If.missing("a")], [Put("a", "1")], [Get("a")])`. One alone needs no list.
+        `repeat` as for `put`."""
+        conditions = (when,) if isinstance(when, If) else tuple(when)
+        txn = Txn(conditions, all_of(then), all_of(otherwise))
         method = TXN_OF_READS if txn.only_reads else TXN
         answer = await self._calls.unary(method, request_of(txn), timeout, repeat=repeat)
         return reading.txn_result(answer)

@@ -99,7 +99,6 @@ MODULES = {
     ("etcdpilot", "Election"): LEAD,
     ("etcdpilot", "Etcd"): CLIENT_IMPORT,
     ("etcdpilot", "EtcdClient"): CLIENT_IMPORT,
-    ("etcdpilot", "Lease"): "async with client.leases.keep(SECONDS)",
     ("etcdpilot", "LocalCluster"): "from etcdpilot.testing import LocalCluster",
     ("etcdpilot", "Lock"): LOCK,
     ("etcdpilot", "TLS"): "from etcdpilot import Tls",
@@ -121,6 +120,23 @@ MODULES = {
     ("etcdpilot.testing", "etcd_cluster"): "def test_something(etcd_cluster), without an import",
     ("etcdpilot.testing", "new_etcd_cluster"): "def test_it(new_etcd_cluster), without an import",
 }
+
+
+ARGUMENTS = {
+    ("get", "prefix"): "client.scan(PREFIX), or client.range(PREFIX, prefix=True)",
+    ("get", "range_end"): "client.scan(START, range_end=END)",
+    ("put", "prev_kv"): "put(KEY, VALUE, previous=True)",
+    (
+        "put",
+        "ttl",
+    ): "put(KEY, VALUE, lease=LEASE) with a lease of client.leases, or client.register(KEY, VALUE)",
+}
+
+
+def no_argument(method: str, name: str) -> TypeError:
+    call = ARGUMENTS.get((method, name))
+    text = f"{method}() got an unexpected keyword argument {name!r}"
+    return TypeError(text + (f". Use: {call}" if call else ""))
 
 
 def no_attribute(thing: object, name: str) -> AttributeError:

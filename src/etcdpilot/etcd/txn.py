@@ -10,9 +10,10 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.keys import HasLeaseId, as_bytes, key_range, lease_id
 from etcdpilot.libs.values import dataclass
 
-Operator = Literal["=", "!=", ">", "<"]
+Operator = Literal["=", "==", "!=", ">", "<"]
 RESULTS = {
     "=": pb.Compare.EQUAL,
+    "==": pb.Compare.EQUAL,
     ">": pb.Compare.GREATER,
     "<": pb.Compare.LESS,
     "!=": pb.Compare.NOT_EQUAL,
@@ -159,6 +160,12 @@ class Txn:
             isinstance(operation, Get) or _only_reads(operation)
             for operation in self.then + self.otherwise
         )
+
+
+def all_of(
+    operations: Get | Put | Delete | Txn | Iterable[Get | Put | Delete | Txn],
+) -> tuple[Get | Put | Delete | Txn, ...]:
+    return (operations,) if isinstance(operations, Get | Put | Delete | Txn) else tuple(operations)
 
 
 def _only_reads(operation: Get | Put | Delete | Txn) -> bool:

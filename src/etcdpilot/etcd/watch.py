@@ -3,6 +3,10 @@
 It resumes after the last event that was *delivered*. The revision in an answer's header is not
 suitable: it is the store's present revision, and a member may fail before it has sent all events up
 to it.
+
+Fragments keep answers small, but etcd needs seconds to split a revision that deletes many keys. So
+a watch asks for them only if an answer may be much larger than a request: with previous values, or
+when it is behind, because etcd then sends a thousand revisions at once.
 """
 
 from __future__ import annotations
@@ -27,9 +31,11 @@ from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
 from etcdpilot.etcd.methods import WATCH
 from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
-# If this many answers wait for the consumer, the watch stops reading. An answer has at most one and
-# a half megabytes.
+# If this many answers wait for the consumer, the watch stops reading. A fragment has at most one
+# and a half megabytes.
 WAITING_ANSWERS = 16
+FAR_BEHIND = 100  # revisions
+LARGE_EVENT = 4096  # bytes; a thousand of them are worth splitting
 Item = TypeVar("Item", bound=WatchEvent | WatchProgress, covariant=True)
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
@@ -46,7 +52,7 @@ class Interest:
     deletes: bool = True
     progress: bool = False
 
-    def request(self, start_revision: int) -> pb.WatchRequest:
+    def request(self, start_revision: int, *, fragments: bool) -> pb.WatchRequest:
         """Always requests progress. Otherwise the revision at which a watch without events resumes
         could be compacted."""
         unwanted = {
@@ -60,7 +66,7 @@ class Interest:
             progress_notify=True,
             filters=[kind for kind, left_out in unwanted.items() if left_out],
             prev_kv=self.previous,
-            fragment=True,
+            fragment=fragments,
         )
         return pb.WatchRequest(create=create)
 
@@ -193,6 +199,10 @@ class Watcher(Generic[Item]):
             self._reading = self._calls.spawn(self._reader.run())
 
 
+class NeedsFragments(Exception):
+    """The watch is to be requested again, from the same member."""
+
+
 class WatchReader:
     """Reads the events of a watch from one member after the other. It has no reference to the
     Watcher, so that the watch can end when the program has dropped that."""
@@ -206,6 +216,9 @@ class WatchReader:
         self.stream: Any = None
         self.endpoint: Endpoint | None = None
         self._watch_id = 0
+        # One key has one event in a revision, so its fragments cost nothing.
+        self._always_fragments = interest.previous or not interest.range_end
+        self._fragments = self._always_fragments
         self._logged_in = False
         self._pause = FIRST_PAUSE
         self.trouble = ""
@@ -239,10 +252,17 @@ class WatchReader:
         self._pause = min(self._pause * 2, LONGEST_PAUSE)
 
     async def _follow_until_token_expires(self, connection: Connection) -> bool:
-        """True if this member only needed a new token, so that it can be asked again."""
+        """True if this member can be asked again, with a new token or for fragments."""
         try:
             await self._follow(connection)
+        except NeedsFragments:
+            self._fragments = True
+            return True
         except TryFailed as failed:
+            is_too_large = not self._fragments and "larger than max" in failed.failure.text
+            self._fragments = self._always_fragments or is_too_large
+            if is_too_large:
+                return True
             self.trouble = str(failed.failure)
             if await self._renew_token(failed.failure):
                 return True
@@ -253,7 +273,9 @@ class WatchReader:
         """Deliver what this member sends until the stream ends."""
         self.stream = stream = await self._calls.stream(connection, WATCH)
         try:
-            await stream.write(self._interest.request(self.point.revision))
+            await stream.write(
+                self._interest.request(self.point.revision, fragments=self._fragments)
+            )
             while (answer := await stream.read()) is not grpc.aio.EOF:
                 await self._handle(connection, answer)
         except grpc.aio.AioRpcError as error:
@@ -268,14 +290,19 @@ class WatchReader:
         if answer.canceled:
             raise self._cancellation_error(connection, answer)
         if answer.created:
-            self._watch_id, self.endpoint = answer.watch_id, connection.endpoint
             self.point.anchor(answer.header.revision)
+            if not self._fragments and answer.header.revision - self.point.revision > FAR_BEHIND:
+                raise NeedsFragments
+            self._watch_id, self.endpoint = answer.watch_id, connection.endpoint
             self._pause, self.trouble, self._logged_in = FIRST_PAUSE, "", False
             self.begun.set()
         elif answer.events:
+            falls_behind = not self._fragments and self.answers.full()
             # Also if no event is new, because the answer may complete a revision.
             await self.answers.put(Delivery(self.point.new_events(answer), not answer.fragment))
             self.point.pass_by(answer)
+            if falls_behind and answer.ByteSize() > LARGE_EVENT * len(answer.events):
+                raise NeedsFragments
         else:
             self.point.progress(answer, self._watch_id)
             if self._interest.progress:

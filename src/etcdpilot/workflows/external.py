@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import TlsProblem, Unavailable
+from etcdpilot.etcd.errors import CLOSED, TlsProblem, Unavailable
 from etcdpilot.etcd.tls_files import read_client_files
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
@@ -70,8 +70,6 @@ async def open_endpoints(config: ClientConfig) -> AsyncIterator[ClusterConnectio
 
 def option_for(error: Unavailable) -> str:
     """Which option was forgotten, if that is why there is no connection."""
-    from etcdpilot.etcd.connection_problems import CLOSED  # with gRPC
-
     last = error.failures[-1] if error.failures else None
     if last is None:
         return ""

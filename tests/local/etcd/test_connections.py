@@ -181,7 +181,7 @@ async def test_plain_text_to_a_tls_port_and_tls_to_a_plain_port_fail(
 ) -> None:
     plain = cluster.endpoints[0].replace("https", "http")
     async with CoreClient([plain], timeout=1) as wrong:
-        with pytest.raises(Unavailable):
+        with pytest.raises(Unavailable, match="It may use TLS"):
             await wrong.at(plain).maintenance.status()
     server = await asyncio.start_server(_talks_http, "127.0.0.1", free_ports(1)[0])
     async with server:

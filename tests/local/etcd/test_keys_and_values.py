@@ -177,3 +177,12 @@ async def test_each_member_answers_a_linearizable_read_itself(
     answers = await asyncio.gather(*(client.at(url).kv.range("here") for url in cluster.endpoints))
     assert len({answer.header.member_id for answer in answers}) == 3
     assert all(answer.kvs[0].mod_revision == put.header.revision for answer in answers)
+
+
+async def test_a_transaction_takes_single_operations_and_two_equal_signs(
+    client: CoreClient,
+) -> None:
+    await client.kv.put("single", "1")
+    assert (await client.kv.txn(If.value("single", "==", "1"), Put("single", "2"))).succeeded
+    failed = await client.kv.txn(If.value("single", "==", "1"), Put("single", "3"), Get("single"))
+    assert failed.results[0].kvs[0].value == b"2"

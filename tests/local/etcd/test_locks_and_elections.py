@@ -56,7 +56,7 @@ async def test_a_lock_has_one_holder_at_a_time_in_the_order_of_requests(client: 
 async def test_a_lock_without_waiting_reports_that_it_is_taken(client: Client) -> None:
     async with client.lock("taken"):
         for wait in (0.0, 0.2):
-            with pytest.raises(TimeoutError, match="taken is still held by another"):
+            with pytest.raises(TimeoutError, match=r"taken is still held by .* not reentrant"):
                 async with client.lock("taken", wait=wait):
                     raise AssertionError("two holders")
     async with client.lock("taken", wait=0):

@@ -10,7 +10,7 @@ import pytest
 from etcdpilot import Client
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.etcd.txn import Delete, Put
-from etcdpilot.etcd.watch import Watcher
+from etcdpilot.etcd.watch import FAR_BEHIND, Interest, Watcher
 from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 from tests.local.raw_etcd import RawCluster
 
@@ -173,3 +173,38 @@ async def test_a_watch_that_finds_no_member_says_so(cluster: RawCluster) -> None
         with pytest.raises(Unavailable, match="Connection refused"):
             async with nobody.watch("a"):
                 pass
+
+
+@pytest.fixture
+def asked(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
+    """For each request of a watch, whether it asks for fragments."""
+    found, request = [], Interest.request
+
+    def recording(self: Interest, start: int, *, fragments: bool) -> Any:
+        found.append(fragments)
+        return request(self, start, fragments=fragments)
+
+    monkeypatch.setattr(Interest, "request", recording)
+    return found
+
+
+async def test_only_a_watch_that_is_far_behind_asks_for_fragments(
+    client: Client, asked: list[bool]
+) -> None:
+    count = FAR_BEHIND + 10
+    async with client.watch("far/", prefix=True) as events:
+        await asyncio.gather(*(client.put(f"far/{number}", "x") for number in range(count)))
+        live = await take(events, count)
+    assert asked == [False]
+    async with client.watch("far/", prefix=True, start_revision=live[0].revision) as events:
+        assert await take(events, count) == live
+    assert asked == [False, False, True]
+
+
+async def test_a_slow_reader_of_large_values_changes_to_fragments_and_loses_nothing(
+    client: Client, asked: list[bool]
+) -> None:
+    async with client.watch("large/", prefix=True) as events:
+        written = [(await client.put("large/a", b"v" * 100_000)).header.revision for _ in range(60)]
+        assert [event.revision for event in await take(events, 60)] == written
+    assert asked == [False, True]

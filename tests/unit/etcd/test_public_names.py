@@ -7,6 +7,7 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -160,8 +161,18 @@ async def test_an_argument_of_a_wrong_type_is_refused_by_name() -> None:
         await client.put("a", "1", lease="x")  # type: ignore[arg-type]
     with pytest.raises(ValueError, match="use it inside `async with`"):
         await client.put("a", "1", lease=client.leases.keep(5))
-    with pytest.raises(ValueError, match="operator must be =, !=, < or >, not '=='"):
-        etcdpilot.If.value("a", "==", "1")  # type: ignore[arg-type]
+    with pytest.raises(ValueError, match="operator must be =, !=, < or >, not '>='"):
+        etcdpilot.If.value("a", ">=", "1")  # type: ignore[arg-type]
+
+
+def test_an_argument_of_another_client_is_refused_with_what_to_use() -> None:
+    client: Any = etcdpilot.SyncClient("localhost")
+    with pytest.raises(TypeError, match=r"^get\(\) got .* 'prefix'. Use: client.scan"):
+        client.get("a", prefix=True)
+    with pytest.raises(TypeError, match=r"^put\(\) got .* 'ttl'. Use: .*lease="):
+        client.put("a", "1", ttl=5)
+    with pytest.raises(TypeError, match=r"argument 'colour'$"):
+        client.put("a", "1", colour="blue")
 
 
 async def test_registering_a_service_with_a_closed_client_raises_an_error() -> None:

@@ -31,12 +31,16 @@ class RangeResult:
 
 @dataclass(frozen=True, slots=True)
 class PutResult:
+    """`previous`: only if requested, and the key existed."""
+
     header: Header
     previous: KeyValue | None
 
 
 @dataclass(frozen=True, slots=True)
 class DeleteResult:
+    """`deleted`: the number of keys. `previous`: only if requested."""
+
     header: Header
     deleted: int
     previous: tuple[KeyValue, ...]
@@ -115,6 +119,8 @@ class MemberEntry:
 
 @dataclass(frozen=True, slots=True)
 class MemberList:
+    """All members, as the one that answered knows them."""
+
     header: Header
     members: tuple[MemberEntry, ...]
 
@@ -174,12 +180,16 @@ class MemberStatus:
 
 
 class AlarmType(Enum):
+    """A database has reached its quota, or its data differs from that of the others."""
+
     NOSPACE = "NOSPACE"
     CORRUPT = "CORRUPT"
 
 
 @dataclass(frozen=True, slots=True)
 class Alarm:
+    """It lasts until it is disarmed."""
+
     member_id: int
     type: AlarmType
 
@@ -197,12 +207,16 @@ class HashOfKeys:
 
 @dataclass(frozen=True, slots=True)
 class AuthStatus:
+    """`auth_revision` grows with each change of users and roles."""
+
     header: Header
     enabled: bool
     auth_revision: int
 
 
 class Access(Enum):
+    """What a permission allows."""
+
     READ = "read"
     WRITE = "write"
     READWRITE = "readwrite"

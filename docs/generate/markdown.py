@@ -1,0 +1,25 @@
+"""Pieces of Markdown for the generated pages."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+
+def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    lines = [heads, ["---"] * len(heads), *rows]
+    return "\n".join("| " + " | ".join(line) + " |" for line in lines)
+
+
+def code(text: str) -> str:
+    return f"`{text}`".replace("|", "\\|")
+
+
+def escape(text: str) -> str:
+    """A text of etcdpilot as Markdown. Only its backticks are markup."""
+    parts = re.split(r"(`[^`]*`)", " ".join(text.split()))
+    kept = [
+        part if part.startswith("`") else re.sub(r"([\\*_<>\[\]$])", r"\\\1", part)
+        for part in parts
+    ]
+    return "".join(kept).replace("|", "\\|")

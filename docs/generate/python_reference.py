@@ -1,0 +1,102 @@
+"""Writes the reference of the Python client from its signatures and docstrings."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import inspect
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import etcdpilot
+from docs.generate.markdown import escape
+
+# Reached through a client, and named after that way.
+PARTS = ("leases", "cluster", "auth", "maintenance")
+# Their methods are those of another class.
+WITHOUT_ASYNCIO = ("SyncClient",)
+FIRST = ("connect", "connect_sync", "Client", "SyncClient")
+
+
+def python_page() -> str:
+    parts = [
+        "# Python client",
+        "All names are in `etcdpilot`. For examples, see [Use etcd from Python](../guide/python.md).",
+    ]
+    for name in (*FIRST, *sorted(set(etcdpilot.__all__) - {*FIRST, "__version__"})):
+        parts += section(name, getattr(etcdpilot, name))
+        if name == "Client":
+            client = etcdpilot.Client("localhost")
+            for part in PARTS:
+                parts += section(f"Client.{part}", type(getattr(client, part)))
+    return "\n\n".join(filter(None, parts)) + "\n"
+
+
+def section(title: str, thing: Any) -> Iterator[str]:
+    yield f"## {title}"
+    if inspect.isfunction(thing):
+        yield block(signature(title, thing))
+    elif declaration := declaration_of(thing):
+        yield block(declaration)
+    yield text_of(thing)
+    if inspect.isclass(thing) and title not in WITHOUT_ASYNCIO:
+        for name, member in members_of(thing):
+            yield block(signature(name, member))
+            yield text_of(member)
+
+
+def declaration_of(kind: type) -> str:
+    if issubclass(kind, enum.Enum):
+        return "\n".join(f"{kind.__name__}.{name}" for name in kind.__members__)
+    if issubclass(kind, Exception):
+        public = [each.__name__ for each in kind.__mro__[1:] if each.__name__ in etcdpilot.__all__]
+        return f"class {kind.__name__}({next(iter(public), 'Exception')})"
+    if dataclasses.is_dataclass(kind):
+        fields = (each for each in dataclasses.fields(kind) if not each.name.startswith("_"))
+        return "\n".join([f"class {kind.__name__}:", *(f"    {field_text(x)}" for x in fields)])
+    return signature(kind.__name__, kind.__init__) if kind.__name__ in FIRST else ""
+
+
+def field_text(field: dataclasses.Field) -> str:
+    default = "" if field.default is dataclasses.MISSING else f" = {field.default!r}"
+    return f"{field.name}: {field.type}{default}"
+
+
+def members_of(kind: type) -> Iterator[tuple[str, Any]]:
+    for name in sorted(dir(kind)):
+        member = inspect.getattr_static(kind, name)
+        function = getattr(member, "fget", None) or getattr(member, "__func__", member)
+        is_ours = inspect.isfunction(function) and function.__module__.startswith("etcdpilot")
+        if is_ours and not name.startswith("_") and name != "kv":
+            yield name, member if isinstance(member, property) else function
+
+
+def signature(name: str, function: Any) -> str:
+    if isinstance(function, property):
+        return f"{name}: {function.fget.__annotations__['return']}"
+    found, words = inspect.signature(function), []
+    for each in found.parameters.values():
+        if each.name in ("self", "cls") or each.kind is each.VAR_KEYWORD:
+            continue
+        if each.kind is each.KEYWORD_ONLY and "*" not in words:
+            words.append("*")
+        star = "*" if each.kind is each.VAR_POSITIONAL else ""
+        default = "" if each.default is each.empty else f" = {each.default!r}"
+        words.append(f"{star}{each.name}: {each.annotation}{default}")
+    start = f"{'async ' if inspect.iscoroutinefunction(function) else ''}{name}("
+    end = ")" if function.__name__ == "__init__" else f") -> {found.return_annotation}"
+    line = start + ", ".join(words) + end
+    return line if len(line) <= 90 else "\n".join([start, *(f"    {x}," for x in words), end])
+
+
+def text_of(thing: Any) -> str:
+    parts = re.split(r"\n\s*\n", inspect.cleandoc(thing.__doc__ or ""))
+    return "\n\n".join(
+        block(inspect.cleandoc(f"\n{part}")) if part.startswith(" ") else escape(part)
+        for part in parts
+    )
+
+
+def block(code: str) -> str:
+    return f"```text\n{code}\n```"
