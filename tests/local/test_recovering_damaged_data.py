@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.libs.wal.frames import records
 from lab.probes import until
 from tests.etcd_versions import Etcd, every_line
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.changing import KILLED
 from tests.local.restoring import Restoring
 from tests.local.test_failed_starts import cross_link, overwrite, wal_of
@@ -227,6 +228,28 @@ def test_a_backup_gives_the_keys_that_are_in_no_page_and_in_no_wal(cluster: Rest
     (cluster.path / "away").rename(cluster.state / "backups")
     assert "its log was applied to dev/" in cluster.run("recover", "data", "--yes").out
     assert recovered(cluster) == 2 * KEYS
+
+
+@only_long
+def test_an_encrypted_backup_gives_them_too_and_no_plain_copy_stays(cluster: Restoring) -> None:
+    restored_with_keys(cluster, 1)
+    shutil.rmtree(cluster.state / "backups")
+    key, temporary = cluster.path / "key.txt", cluster.path / "tmp"
+    temporary.mkdir()
+    cluster.environment["TMPDIR"] = str(temporary)
+    key.write_text(new_identity())
+    settings = f"backup: {{encrypt-to: {public_key_of(key.read_text())}, local-key: false}}\n"
+    cluster.file.write_text(cluster.file.read_text() + settings)
+    cluster.run("backup", "save")
+    write_keys(cluster, range(KEYS, 2 * KEYS))
+    power_cut(cluster, 2 * KEYS - 1)
+    zero_page_with(member_of(cluster) / "snap/db", b"/app/030")
+    refused = cluster.run("recover", "data", "--yes", code=3)
+    assert refused.err.index("--decrypt-with") < refused.err.index("--accept-data-loss")
+    said = cluster.run("recover", "data", "--yes", "--decrypt-with", str(key)).out
+    assert "its log was applied to dev/" in said and recovered(cluster) == 2 * KEYS
+    files = (x for x in cluster.path.rglob("*") if x.is_file() and "members" not in x.parts)
+    assert not [each for each in files if b"/app/030" in each.read_bytes()]
 
 
 def test_the_database_of_one_member_and_the_wal_of_another_give_all_keys(

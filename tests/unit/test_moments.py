@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.diagnosing import recording
-from etcdpilot.model.moments import PastMoment, moment_of
+from etcdpilot.model.moments import moment_of
 from etcdpilot.model.reports.status import Backups
 from etcdpilot.model.reports.stream import Recording, StreamGap, in_utc
 
@@ -42,7 +42,25 @@ def an_hour_east(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 )
 @pytest.mark.usefixtures("an_hour_east")
 def test_a_time_without_a_zone_is_a_local_one(text: str, minutes_ago: int) -> None:
-    assert moment_of(text, NOW) == PastMoment(NOW - timedelta(minutes=minutes_ago))
+    assert moment_of(text, NOW).time == NOW - timedelta(minutes=minutes_ago)
+
+
+@pytest.mark.parametrize(
+    ("first", "again", "later", "has_begun", "repeats"),
+    [
+        ("10m", "10m", HOUR / 60, False, True),
+        ("10m", "10m", 2 * HOUR, False, False),
+        ("10m", "10m", 2 * HOUR, True, True),
+        ("10m", "11m", HOUR / 60, True, False),
+        ("latest", "latest", HOUR / 60, False, False),
+        ("latest", "latest", HOUR / 60, True, True),
+    ],
+)
+def test_the_same_words_mean_the_moment_of_an_interrupted_command(
+    first: str, again: str, later: timedelta, has_begun: bool, repeats: bool
+) -> None:
+    earlier = moment_of(first, NOW)
+    assert moment_of(again, NOW + later).repeats(earlier, has_begun=has_begun) is repeats
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -17,6 +19,8 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.rendering.certificate_files import server_certificate
 from etcdpilot.rendering.pods import budget
+from etcdpilot.workflows import named_secrets
+from etcdpilot.workflows.backups import stores_of
 
 
 def file_with(settings: str = "", members: str = "3", version: str = "3.6.16") -> str:
@@ -62,6 +66,7 @@ def test_a_number_of_members_means_the_same_as_their_list() -> None:
             "hosts.kubernetes.resources.requests.cpu",
         ),
         (file_with() + "bootstrap: {dns: {domain: example.com}}\n", "bootstrap"),
+        (file_with() + "backup: {copy: {store: /srv, secret: a}}\n", "backup.copy.secret"),
         (file_with().replace(", kubernetes: {namespace: db, }", ""), "hosts.kubernetes"),
     ],
 )
@@ -69,6 +74,21 @@ def test_what_kubernetes_would_refuse_is_reported_at_its_key(text: str, path: st
     with pytest.raises(SpecError) as caught:
         load(text)
     assert [each.path for each in caught.value.problems] == [path]
+
+
+def test_each_store_has_its_own_secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def secret(pods: Any, name: str) -> dict[str, bytes]:
+        return dict.fromkeys((*named_secrets.LOGIN, "ca.crt"), name.encode())
+
+    monkeypatch.setattr(named_secrets, "read_secret", secret)
+    monkeypatch.setattr(named_secrets, "kube_of", lambda _: SimpleNamespace(blocking=dict))
+    settings = "{store: 's3://etcd', secret: one, copy: {store: 's3://etcd', secret: two}}"
+    wanted = load(f"{file_with()}backup: {settings}\n").spec
+    logins = [each._options for each in stores_of(wanted, tmp_path)]
+    assert [(x.access_key_id, x.ca_file.read_text()) for x in logins] == [
+        ("one", "one\n"),
+        ("two", "two\n"),
+    ]
 
 
 def test_edits_keep_the_number_for_as_long_as_it_says_the_same() -> None:

@@ -110,11 +110,13 @@ async def snapshot_at(
 
 @asynccontextmanager
 async def snapshot_named(
-    word: str, store: SnapshotStore, cluster: str
+    word: str, store: SnapshotStore, cluster: str, *, is_latest: bool = False
 ) -> AsyncIterator[BackupInput]:
-    """A backup in the store, as a plain file on this machine. `word`: its name, or `latest`."""
+    """A backup in the store, as a plain file on this machine. `word`: its name, or `latest`.
+    `is_latest`: it was chosen for its date, and not by the user."""
     manifest, keyring = await _manifest_named(word, store, cluster), store.keyring
-    notes = require_authentic(manifest, manifest.name, keyring, is_named=word != "latest")
+    is_named = word != "latest" and not is_latest
+    notes = require_authentic(manifest, manifest.name, keyring, is_named=is_named)
     if manifest.encryption is not None and not keyring.identities():
         raise no_key(manifest.name, manifest, has_keys=False)  # before a long download
     async with stored_file(store, manifest) as (path, is_copy):

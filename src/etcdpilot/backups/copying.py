@@ -15,6 +15,10 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import STATE_EXPORT
 
 
+class DamagedOriginal(StoreFailed):
+    """It is not copied."""
+
+
 def lacking(
     new: Manifest, first: Sequence[Manifest], second: Sequence[Manifest]
 ) -> tuple[Manifest, ...]:
@@ -62,7 +66,7 @@ async def copy_backup(manifest: Manifest, first: SnapshotStore, second: Snapshot
     async with stored_file(first, manifest) as (path, _):
         if await asyncio.to_thread(digest_of, path) != manifest.stored_sha256:
             what = f"{manifest.snapshot_name} in {first.url} differs from its manifest."
-            raise StoreFailed(first.url, what)
+            raise DamagedOriginal(first.url, what)
         with suppress(NotThere):
             state = await read_all(first, manifest.state_name, STATE_EXPORT.largest)
             await second.replace(manifest.state_name, state)

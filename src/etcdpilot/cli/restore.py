@@ -108,7 +108,13 @@ def restore(
     """
     from etcdpilot.workflows.execute import execute
     from etcdpilot.workflows.recovering import RestoreOptions
-    from etcdpilot.workflows.restore import SnapshotFile, completed_restore, restoring, terms_for
+    from etcdpilot.workflows.restore import (
+        SnapshotFile,
+        completed_restore,
+        interrupted_at,
+        restoring,
+        terms_for,
+    )
 
     def select_target() -> SelectedCluster:
         return select_cluster(into, None) if into else call.select_cluster()
@@ -132,13 +138,16 @@ def restore(
                 without_checksum=without_checksum,
                 of_another=of_another,
             )
-            terms = replace(terms, is_moment=moment is not None)
+            terms = replace(terms, moment=moment)
             await restore_from(SnapshotFile(found.path, found.name, terms, found.is_temporary))
 
     moment = one_moment(at, revision, snapshot_name)
     continues = snapshot_name is None and moment is None
     chosen = select_target()
-    if continues and (last := completed_restore(chosen.state)):
+    if moment is not None and (source := interrupted_at(chosen.state, moment)):
+        click.echo(f"Continuing the interrupted restore of {clean(source.name)}.", err=True)
+        continues = True
+    elif continues and (last := completed_restore(chosen.state)):
         if call.prints_text:
             click.echo(
                 f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."

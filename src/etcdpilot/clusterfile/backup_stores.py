@@ -7,6 +7,7 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, BeforeValidator, Field
 
 from etcdpilot.clusterfile import fields
+from etcdpilot.clusterfile.pods import ObjectName
 from etcdpilot.clusterfile.sections import LocalPath, Section, WebAddress, Word, optional
 
 Store = Annotated[str, AfterValidator(fields.store)]
@@ -40,6 +41,10 @@ class StoreSection(Section):
     )
     ca_file: LocalPath | None = optional(
         "CA certificate of the object store. Default: the authorities of the system."
+    )
+    secret: ObjectName | None = optional(
+        "In Kubernetes: Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3, and perhaps AWS_SESSION_TOKEN "
+        "and ca.crt."
     )
 
 

@@ -97,8 +97,7 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> Document:
     schedule = backup.schedule or "daily"
     return {
         "store": backup.store or "",
-        "options": store_options(backup, folder)
-        | ({"secret": backup.secret} if backup.secret else {}),
+        "options": store_options(backup, folder),
         "copy": second and {"store": second.store, "options": store_options(second, folder)},
         "encrypt_to": backup.encrypt_to or [],
         "signed_by": backup.signed_by or [],
@@ -121,6 +120,7 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> Document:
 def store_options(store: StoreSection, folder: str) -> dict[str, str]:
     files = {"credentials-file": store.credentials_file, "ca-file": store.ca_file}
     texts = {"endpoint": store.endpoint, "region": store.region, "account": store.account}
+    texts["secret"] = store.secret
     paths = {name: absolute_path(folder, path) for name, path in files.items() if path}
     return {name: value for name, value in texts.items() if value} | paths
 

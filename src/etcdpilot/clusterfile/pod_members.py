@@ -65,17 +65,24 @@ def pod_options(document: Document, version: Version | None, given: dict[str, st
     return ours
 
 
+def stores_with_secrets(backup: schema.BackupSection | None) -> dict[tuple[str, ...], str]:
+    """Their URLs, by the key that names the Secret."""
+    stores = {("backup",): backup, ("backup", "copy"): backup.second if backup else None}
+    return {(*path, "secret"): x.store or "" for path, x in stores.items() if x and x.secret}
+
+
 def check_pods(file: schema.ClusterFile, document: Document, report: Report) -> None:
+    stores = stores_with_secrets(file.backup)
     section = file.hosts.kubernetes if file.hosts else None
     if document["kind"] != "kubernetes":
         if section is not None:
             report.error(("hosts", "kubernetes"), "needs `kind: kubernetes`; add it")
-        for name, key in ("tls", "secrets"), ("backup", "secret"):
-            if getattr(getattr(file, name), key, None):
-                report.error((name, key), "needs `hosts.kind: kubernetes`; name files instead")
+        for path in (*stores, *([("tls", "secrets")] if file.tls and file.tls.secrets else ())):
+            report.error(path, "needs `hosts.kind: kubernetes`; name files instead")
         return
-    if file.backup and file.backup.secret and not (file.backup.store or "").startswith("s3://"):
-        report.error(("backup", "secret"), "can only be used with a store such as s3://bucket")
+    for path, url in stores.items():
+        if not url.startswith("s3://"):
+            report.error(path, "can only be used with a store such as s3://bucket")
     if section is None:
         report.error(("hosts", "kubernetes"), "is missing; write kubernetes: {namespace: NAME}")
     for path in keys_of_hosts(file):

@@ -20,7 +20,7 @@ from etcdpilot.clusterfile.backup_stores import (
     as_copy,
 )
 from etcdpilot.clusterfile.consumers import ConsumerSection
-from etcdpilot.clusterfile.pods import ObjectName, PodsSection, SecretsSection
+from etcdpilot.clusterfile.pods import PodsSection, SecretsSection
 from etcdpilot.clusterfile.sections import (
     ArchivePath,
     CertificateFile,
@@ -405,10 +405,6 @@ class StreamSection(Section):
 class BackupSection(StoreSection):
     """Where backups go, how often they are taken, and which ones stay."""
 
-    secret: ObjectName | None = optional(
-        "In Kubernetes: Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3, and perhaps AWS_SESSION_TOKEN "
-        "and ca.crt."
-    )
     second: Annotated[CopySection, BeforeValidator(as_copy)] | None = Field(None, alias="copy")
     encrypt_to: Recipients | None = optional(
         "Public keys of age or SSH. Backups are then compressed, encrypted for these keys, and signed."

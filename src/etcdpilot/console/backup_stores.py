@@ -16,7 +16,7 @@ from etcdpilot.console.selecting import Callback, select_cluster
 from etcdpilot.console.text import clean
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
@@ -70,6 +70,14 @@ decrypt_with = click.option(
     callback=remember_for_reading,
     help="Private key of age or SSH for encrypted backups.  [default: the key in the state directory]",
 )
+
+
+def key_options() -> list[str]:
+    """Those of this command, for advice that reads the same backup."""
+    from etcdpilot.backups.keyring import KEY_FILES, WITHOUT_SIGNATURE
+
+    words = [word for file in KEY_FILES.get() for word in ("--decrypt-with", file)]
+    return [*words, *(["--without-signature"] if WITHOUT_SIGNATURE.get() else [])]
 
 
 def with_keys(command: Callback) -> Callback:
@@ -171,7 +179,7 @@ class Finder:
 
 
 @contextmanager
-def naming_second_store(where: BackupLocation) -> Iterator[None]:
+def naming_second_store(where: BackupLocation, *more: type[EtcdpilotError]) -> Iterator[None]:
     """It is not used without being asked for, because it may lack the newest backups."""
     from etcdpilot.backups.checking import NoBackup
     from etcdpilot.backups.interface import StoreFailed
@@ -180,7 +188,9 @@ def naming_second_store(where: BackupLocation) -> Iterator[None]:
 
     try:
         yield
-    except (StoreFailed, NoBackup, NoSnapshot) as error:
+    except EtcdpilotError as error:
+        if not isinstance(error, (StoreFailed, NoBackup, NoSnapshot, *more)):
+            raise
         backup = where.chosen.wanted.backup
         copy = backup.copy.store.rstrip("/") if backup and backup.copy else where.store.url
         has_no_key = isinstance(error, NoSnapshot) and error.fault.kind is FaultKind.NO_KEY

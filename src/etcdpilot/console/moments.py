@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from etcdpilot.console.backup_stores import naming_second_store
 from etcdpilot.console.selecting import Callback
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.advice import Command, Remedy
@@ -100,13 +101,18 @@ async def snapshot_of_moment(
     finder: Finder, moment: PastMoment, *, ignore_hash: bool = False
 ) -> AsyncIterator[BackupInput]:
     """As a plain file. Says on standard error how it was made, and what was checked."""
-    from etcdpilot.backups.stream.moments import locate
+    from etcdpilot.backups.stream.chains import BrokenChain
+    from etcdpilot.backups.stream.moments import NothingRecorded, locate
     from etcdpilot.backups.stream.rebuilding import rebuilt
 
     if moment.time is not None and moment.time > datetime.now(UTC):
         raise SpecError(f"{in_utc(moment.time)} is in the future.", remedy=f"Write {FORMS}.")
     chains = chains_of(finder)
-    async with rebuilt(chains, await locate(chains, moment), ignore_hash=ignore_hash) as found:
+    async with AsyncExitStack() as stack:
+        with naming_second_store(finder.where, BrokenChain, NothingRecorded):
+            located = await locate(chains, moment)
+            building = rebuilt(chains, located, ignore_hash=ignore_hash)
+            found = await stack.enter_async_context(building)
         lines = [f"{found.name}:", *(f"  {note}" for note in found.notes)]
         click.echo("\n".join(map(clean, lines)), err=True)
         yield found

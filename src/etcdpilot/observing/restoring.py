@@ -24,6 +24,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import Access, Permission
 from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor
+from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.users import AuthObservation, RoleSpec
 from etcdpilot.model.state.restoring import Programs, RestoreSource
 from etcdpilot.observing.users import grant_of
@@ -38,7 +39,7 @@ class Terms:
     manifest: Manifest | None = None
     without_checksum: bool = False  # confirmed: it is a copied member/snap/db
     of_another: bool = False  # confirmed: it may be of another cluster
-    is_moment: bool = False  # options of the command select it, and not its name
+    moment: PastMoment | None = None  # options of the command select it, and not its name
 
 
 async def judged_source(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
@@ -84,7 +85,7 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
         seen=seen,
         bump=bump,
         auth=stored_auth(tables),
-        is_moment=terms.is_moment,
+        moment=terms.moment,
         auth_was_enabled=tables.auth_enabled,
         v2_keys=terms.manifest.v2.keys if terms.manifest and terms.manifest.v2 else 0,
     )
@@ -173,9 +174,7 @@ def of_another_cluster(tables: Tables, name: str, terms: Terms) -> Refused:
         f"{', '.join(terms.clusters)}.",
         remedy=Remedy(
             "To restore it anyway:",
-            Command(
-                "restore {} --of-another-cluster", [] if terms.is_moment else [name], again=True
-            ),
+            Command("restore {} --of-another-cluster", [] if terms.moment else [name], again=True),
         ),
     )
 

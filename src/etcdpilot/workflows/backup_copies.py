@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.spec.backups import LastCopy
+from etcdpilot.model.spec.backups import LastCopy, StoreSpec
 from etcdpilot.state.records import LAST_COPY
 
 if TYPE_CHECKING:
@@ -18,12 +19,15 @@ if TYPE_CHECKING:
 
 
 async def with_copy(
-    saved: Saved, wanted: ClusterSpec, state: StateFolder, first: SnapshotStore
+    saved: Saved,
+    wanted: ClusterSpec,
+    state: StateFolder,
+    first: SnapshotStore,
+    open_store: Callable[[StoreSpec], SnapshotStore],
 ) -> Saved:
     """A failure is a warning, because the backup exists. It is noted before the copy begins, so
     that `doctor` also reports a copy that was interrupted."""
     from etcdpilot.backups.copying import catch_up
-    from etcdpilot.backups.opening import open_store
 
     if wanted.backup is None or wanted.backup.copy is None:
         return saved
@@ -38,7 +42,7 @@ async def with_copy(
 
     note("")
     try:
-        second = open_store(url, dict(wanted.backup.copy.options), first.keyring)
+        second = open_store(wanted.backup.copy)
         warnings = await catch_up(saved.manifest, first, second)
     except EtcdpilotError as error:
         problem = f"{error.what} {error.why}".strip()

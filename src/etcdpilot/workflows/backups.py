@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import platform
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.files.permissions import make_private_directory
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
@@ -17,7 +20,7 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
-from etcdpilot.model.spec.backups import LastBackup, StreamSpec
+from etcdpilot.model.spec.backups import LastBackup, StoreSpec, StreamSpec
 from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.restoring import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder, state_home
@@ -36,6 +39,7 @@ if TYPE_CHECKING:
 
 LOCAL_STORE = "backups"  # below the state directory
 IN_USE = "in use"
+INHERITED = "the newest of an earlier cluster with this name"
 TEMPORARY = "drill"  # the folder and the name of the cluster in which a backup is tested
 
 
@@ -48,24 +52,28 @@ def keyring_of(wanted: ClusterSpec, root: Path) -> Keyring:
 def store_of(wanted: ClusterSpec, root: Path, url: str | None = None) -> SnapshotStore:
     """The store of the cluster file, or the directory for backups in the state directory, with the
     cluster's keys. `url`: another one, which has the settings that the cluster file gives it."""
-    from etcdpilot.backups.opening import open_store
-
     known = wanted.backup.stores if wanted.backup else ()
     if url is None:
         url = (known[0].store if known else "") or str(root / LOCAL_STORE)
     same = (each.options for each in known if each.store.rstrip("/") == url.rstrip("/"))
-    options = dict(next(same, ()))
+    return open_with_login(StoreSpec(url, next(same, ())), wanted, root)
+
+
+def open_with_login(store: StoreSpec, wanted: ClusterSpec, root: Path) -> SnapshotStore:
+    from etcdpilot.backups.opening import open_store
+
+    options = dict(store.options)
     if wanted.pods is not None and (secret := options.pop("secret", "")):
         from etcdpilot.workflows.named_secrets import store_login
 
         options |= store_login(wanted.pods, secret, root)
-    return open_store(url, options, keyring_of(wanted, root))
+    return open_store(store.store, options, keyring_of(wanted, root))
 
 
 def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:
     """With the second store, if there is one."""
     copy = wanted.backup.copy if wanted.backup else None
-    return (store_of(wanted, root), *((store_of(wanted, root, copy.store),) if copy else ()))
+    return (store_of(wanted, root), *((open_with_login(copy, wanted, root),) if copy else ()))
 
 
 def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> bool:
@@ -86,7 +94,8 @@ async def completed(saved: Saved, context: ClusterContext, store: SnapshotStore)
         warning = "Only this machine or pod has this backup. To share backups, set backup.store in the cluster file."
         saved = replace(saved, warnings=(*saved.warnings, warning))
     if is_first_store(store, wanted, root):
-        saved = await with_copy(saved, wanted, context.state, store)
+        opening = partial(open_with_login, wanted=wanted, root=root)
+        saved = await with_copy(saved, wanted, context.state, store, opening)
     return saved
 
 
@@ -217,8 +226,9 @@ async def prune(
     stored, now = await backups(store, cluster), datetime.now(UTC)
     restore = unfinished(StateFolder(root))
     staying, gone, only_hidden = list(kept(stored.backups, policy, now, every=every)), [], False
-    chains = chains_in(store, cluster, root)
-    expired = await expired_segments(chains, now - (stream or StreamSpec()).keep)
+    chains, own = chains_in(store, cluster, root), () if every else own_cluster_ids(root)
+    expired = await expired_segments(chains, now - (stream or StreamSpec()).keep, own)
+    inherited = newest_of_others(stored.backups, own)
     if delete and not await delete_segments(chains, expired.segments):
         expired = replace(
             await expired_segments(chains, datetime.min.replace(tzinfo=UTC)), segments=()
@@ -230,6 +240,7 @@ async def prune(
         is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
         reason = IN_USE if is_needed else protection.lock
         reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
+        reason = reason or (INHERITED if manifest.name in inherited else "")
         if delete and not reason:
             reason = await discard(store, manifest, root)
         if reason:
@@ -241,6 +252,19 @@ async def prune(
     return Pruned(
         tuple(staying), tuple(gone), only_hidden, store.url, segments=len(expired.segments)
     )
+
+
+def newest_of_others(stored: Sequence[Manifest], own: Collection[str]) -> set[str]:
+    """One name for each cluster ID that is not `own`. After the loss of a cluster and its state, an
+    empty one with the same name may save into this store, and must not push the last data out."""
+    newest = {as_hex(each.cluster_id): each.name for each in stored if each.cluster_id}
+    return {name for cluster_id, name in newest.items() if own and cluster_id not in own}
+
+
+def own_cluster_ids(root: Path | None) -> tuple[str, ...]:
+    from etcdpilot.workflows.recovering import clusters_of
+
+    return clusters_of(StateFolder(root)) if root else ()
 
 
 async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
@@ -364,7 +388,7 @@ async def prune_both(
     if not (wanted.backup and wanted.backup.copy and is_first_store(store, wanted, root)):
         return pruned
     try:
-        second = store_of(wanted, root, wanted.backup.copy.store)
+        second = open_with_login(wanted.backup.copy, wanted, root)
         copy = await prune(
             second, wanted.name, policy, root, delete=delete, every=every, stream=stream
         )

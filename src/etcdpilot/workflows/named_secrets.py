@@ -68,7 +68,7 @@ def store_login(pods: PodsSpec, name: str, root: Path) -> dict[str, str]:
         state = "does not exist" if secret is None else f"has no {missing[0]}"
         raise SpecError(
             f"The Secret {name} in the namespace {pods.namespace} {state}.",
-            why="backup.secret names it for the login to the store.",
+            why="The cluster file names it for the login to a store of backups.",
             remedy=Remedy("Create it:", create)
             if secret is None
             else Remedy("Add the key:", pods.kubectl("edit secret {}", name)),
@@ -77,6 +77,7 @@ def store_login(pods: PodsSpec, name: str, root: Path) -> dict[str, str]:
     if texts.get(TOKEN):
         options["session-token"] = texts[TOKEN]
     if texts.get(STORE_CA):
-        keep_copy(root / "store-ca.crt", texts[STORE_CA].encode() + b"\n")
-        options["ca-file"] = str(root / "store-ca.crt")
+        file = root / f"store-ca-{name}.crt"
+        keep_copy(file, texts[STORE_CA].encode() + b"\n")
+        options["ca-file"] = str(file)
     return options

@@ -46,7 +46,7 @@ from etcdpilot.planning.commands.recovering import (
 from etcdpilot.planning.commands.restoring import restore_plan
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER, OPERATIONS
+from etcdpilot.state.records import FORMER, OPERATIONS, RECORDING
 from etcdpilot.state.restores import begun, has_switched, note_restore, unfinished
 from etcdpilot.state.store import LOCK
 from etcdpilot.workflows import cluster_file, looking, new_local_cluster, opening, operations
@@ -90,7 +90,7 @@ async def settle_above_all_revisions(
     if raises and is_far_above(restore, floor.highest(before.revision)):
         return restore
     await require_unchanged(before)
-    terms = Terms(without_checksum=not before.has_checksum)
+    terms = Terms(without_checksum=not before.has_checksum, moment=before.moment)
     again = await judged_source(Path(before.path), before.name, terms, floor)
     return settle(
         context,
@@ -325,6 +325,13 @@ def accepted_loss(
         if named in (None, name) or name in newer
     }
     lost = tuple(losses(chosen, logs, () if named else gathering.old.voters))
+    noted, revision = gathering.state.read(RECORDING), chosen.source.revision
+    is_recorded = noted.cluster_id == gathering.old.id and noted.revision > revision
+    if is_recorded and not named:
+        lost += (
+            f"The data of {chosen.name} ends at revision {revision}, but changes up to revision {noted.revision} "
+            "were recorded.",
+        )
     if not lost or options.accept_data_loss:
         return lost
     remedy: Advice = ""
@@ -333,6 +340,11 @@ def accepted_loss(
     elif gathering.uncopied:
         remedy = "Nothing is lost if its files can be copied. Solve this, and run this again:"
     remedy = Remedy(remedy, about_copies(gathering))
+    if error := gathering.base_error:
+        remedy = Remedy(remedy, f"The newest backup may fill the gaps. {error.why}", error.advice)
+    if is_recorded:
+        restore = Command("restore --at latest").option("--lost", *options.lost)
+        remedy = Remedy(remedy, "The recorded changes go further. To restore them:", restore)
     if ahead and not named:
         others = tuple(name for name in options.lost if name not in ahead)
         remedy = Remedy(

@@ -12,7 +12,14 @@ from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.observing.restoring import Terms, judged_source
 from etcdpilot.observing.users import ask_whether_enabled
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import begun, keep_fetched, last_restore, note_restore, unfinished
+from etcdpilot.state.restores import (
+    begun,
+    has_switched,
+    keep_fetched,
+    last_restore,
+    note_restore,
+    unfinished,
+)
 from etcdpilot.workflows import recovering
 from etcdpilot.workflows.backups import store_of
 from etcdpilot.workflows.execute import Agreement, Change, Goal, Planner, execute
@@ -22,6 +29,7 @@ from etcdpilot.workflows.revisions import present_floor
 if TYPE_CHECKING:
     from etcdpilot.backups.unpacking import BackupInput
     from etcdpilot.libs.snapshot.values import Manifest
+    from etcdpilot.model.moments import PastMoment
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.survivors import Survivor
     from etcdpilot.model.state.restoring import Restore, RestoreSource
@@ -214,6 +222,16 @@ def restoring(root: Path, snapshot: SnapshotFile | None, options: RestoreOptions
     if snapshot is None:
         options = continued(options, StateFolder(root))
     return SnapshotRestore(snapshot, options).change
+
+
+def interrupted_at(root: Path, moment: PastMoment) -> RestoreSource | None:
+    """That of an interrupted restore, if the user repeats its command."""
+    state = StateFolder(root)
+    before = unfinished(state)
+    if before is None or before.source.moment is None:
+        return None
+    is_repeated = moment.repeats(before.source.moment, has_begun=has_switched(state, before))
+    return before.source if is_repeated and Path(before.source.path).exists() else None
 
 
 def completed_restore(root: Path) -> Restore | None:

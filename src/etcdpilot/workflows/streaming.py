@@ -21,11 +21,12 @@ from etcdpilot.backups.stream.recorder import Pace, Recorder, first_to_end
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports import progress
 from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
-from etcdpilot.workflows.backups import store_of, stores_of, take_backup
+from etcdpilot.workflows.backups import own_cluster_ids, store_of, stores_of, take_backup
 from etcdpilot.workflows.recorded_changes import chains_in
 
 if TYPE_CHECKING:
@@ -74,7 +75,7 @@ class StreamNotes:
         if self.is_said:
             self.report(f"Stored up to revision {head.last}.")
         if self.mirror is not None:
-            self.mirror.waiting.add(head.name)
+            self.mirror.add(head)
         self.unsaved, self.trouble, self.is_said = (head, digest), "", False
         self.save_if_due()
 
@@ -167,8 +168,12 @@ async def record_selected(
 
 
 async def keep_copying(mirror: ChainMirror, notes: StreamNotes, pace: Pace) -> None:
+    compared_at = monotonic()
     while True:
         await asyncio.sleep(pace.segment)
+        if monotonic() - compared_at > pace.audit:
+            compared_at = monotonic()
+            mirror.compare_again()
         try:
             await mirror.catch_up()
             notes.copied(None)
@@ -197,6 +202,7 @@ async def record_once(
     context: ClusterContext, chains: Chains, notes: StreamNotes, pace: Pace
 ) -> None:
     async def snapshot() -> Manifest:
+        progress.listener.set(progress.ignore)  # it is no news in a log
         saved = await take_backup(context, chains.store, "", notes.root, scheduled=True)
         for warning in saved.warnings:
             notes.says(f"! {' '.join(warning.split())}")
@@ -207,7 +213,8 @@ async def record_once(
     noted = StateFolder(notes.root).read(RECORDING) if notes.root else None
     quota = min((member.quota for member in context.wanted.members), default=0)
     chains = replace(chains, noted=noted)
-    await Recorder(chains, context.connection, snapshot, notes, pace, quota).run()
+    second = replace(notes.mirror.second) if notes.mirror else None
+    await Recorder(chains, context.connection, snapshot, notes, pace, quota, second).run()
 
 
 async def warn_of_release(context: ClusterContext, notes: StreamNotes) -> bool:
@@ -227,7 +234,9 @@ async def keep_pruning(chains: Chains, settings: StreamSpec, notes: StreamNotes)
     while True:
         await asyncio.sleep(PRUNE_SECONDS)
         try:
-            expired = await expired_segments(chains, datetime.now(UTC) - settings.keep)
+            chains.keys.read_again()
+            since, own = datetime.now(UTC) - settings.keep, own_cluster_ids(notes.root)
+            expired = await expired_segments(chains, since, own)
             await delete_segments(chains, expired.segments)
         except EtcdpilotError as error:
             notes.says(f"! Old segments were not deleted: {error.what} {error.why}")

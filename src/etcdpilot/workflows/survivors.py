@@ -96,6 +96,7 @@ class SurvivorCollector:
     logs: dict[str, LogEnd] = field(default_factory=dict)
     logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
     incomplete: dict[str, Path] = field(default_factory=dict)  # the copies that a base may help
+    base_error: EtcdpilotError | None = None  # why the newest backup could not be used
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
     async def gather(self) -> AsyncIterator[str]:
@@ -169,6 +170,7 @@ class SurvivorCollector:
                 async for doing in self.try_base(backup, tuple(self.incomplete)):
                     yield doing
         except EtcdpilotError as error:
+            self.base_error = error
             yield f"no backup can be used as a base: {error.what} {error.why}".strip()
 
     async def try_base(self, base: BackupInput, names: tuple[str, ...]) -> AsyncIterator[str]:
@@ -198,7 +200,7 @@ class SurvivorCollector:
             own = [x for x in stored if x.cluster_id and as_hex(x.cluster_id) == self.old.id]
             if not own:
                 return None
-            opening = snapshot_named(own[-1].name, store, self.wanted.name)
+            opening = snapshot_named(own[-1].name, store, self.wanted.name, is_latest=True)
             found = await self.copies.enter_async_context(opening)
         verdict = await judge(found, Expected())
         if not verdict.sound:

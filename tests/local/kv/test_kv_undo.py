@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 import shlex
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -138,6 +140,26 @@ async def test_large_values_and_a_lost_answer_do_not_stop_it(
     assert (
         list(await present(client)) == ["a", "b", "c"] and len(work.undone) == 3 and not work.kept
     )
+
+
+async def test_after_ctrl_c_it_names_the_command_that_continues(
+    etcd_cluster: LocalCluster, client: CoreClient
+) -> None:
+    before = await write(client, gone="1")
+    await client.kv.delete("/u/gone")
+    script = (
+        "import asyncio, signal; from etcdpilot.workflows.keys.undoing import KeyUndo\n"
+        "KeyUndo._write = lambda *_: signal.raise_signal(signal.SIGINT) or asyncio.sleep(60)\n"
+        "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
+        "import runpy; runpy.run_module('etcdpilot', run_name='__main__')"
+    )
+    words = ("-f", etcd_cluster.file, "kv", "undo", "/u/", "--revision", str(before), "--yes")
+    stopped = await asyncio.to_thread(
+        subprocess.run, [sys.executable, "-c", script, *words], capture_output=True, text=True
+    )
+    assert stopped.returncode == 130 and "0 of 1 key were changed" in stopped.stderr, stopped
+    run(etcd_cluster, *shlex.split(stopped.stderr.splitlines()[-1])[1:], "--yes")
+    assert await present(client) == {"gone": "1"}
 
 
 async def test_ten_thousand_deletes_are_undone_while_others_write(

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.interface import StoredFile, StoreFailed
+from etcdpilot.backups.interface import SnapshotStore, StoredFile, StoreFailed
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.moments import locate
 from etcdpilot.backups.stream.periods import Period, periods_of
@@ -79,6 +79,7 @@ class Recorded:
     client: CoreClient
     folder: Path
     said: list[str] = field(default_factory=list)
+    second: SnapshotStore | None = None
 
     def __post_init__(self) -> None:
         self.root = self.folder / "state"
@@ -88,7 +89,17 @@ class Recorded:
     @property
     def chains(self) -> Chains:
         """They are read without failures."""
-        return chains_in(DirectoryStore(self.store.root, self.store.keyring), "prod", self.root)
+        store = self.store
+        if isinstance(store, FailingStore):
+            store = DirectoryStore(store.root, store.keyring)
+        return chains_in(store, "prod", self.root)
+
+    @property
+    def copy(self) -> Recorded:
+        """The second store alone."""
+        alone = replace(self, second=None)
+        alone.store = self.second
+        return alone
 
     @property
     def note(self) -> Recording:
@@ -109,6 +120,7 @@ class Recorded:
                 self.root,
                 self.said.append,
                 pace=replace(QUICK, **pace),
+                second=self.second and chains_in(self.second, "prod", self.root),
             )
         )
         try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -23,6 +24,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.backups import BackupKeys
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.recorded_changes import chains_in
+from tests.local.age_tools import AGE, ZSTD, needs_age
 from tests.local.raw_etcd import RawCluster, found_binaries
 from tests.local.stream.helping import Recorded, recorded_cluster
 
@@ -75,12 +77,21 @@ async def refusal(site: Recorded, moment: PastMoment = LATEST) -> str:
     return refused.value.why
 
 
-async def test_the_store_has_no_plain_value_and_age_opens_a_segment(site: Recorded) -> None:
+async def test_the_store_has_no_plain_value_and_a_segment_has_the_format_of_age(
+    site: Recorded,
+) -> None:
     assert [each.value for each in (await site.keys_at(LATEST))[0]] == [SECRET, SECRET]
     files = [each for each in site.store.root.rglob("*") if each.is_file()]
     assert not any(SECRET in each.read_bytes() for each in files)
     body = with_revision(site, 6).read_bytes().split(b"\n", 2)[2]
     assert SECRET in zstd.decompress(pyrage.decrypt(body, identities_in(KEY)))
+
+
+@needs_age
+def test_the_real_age_and_zstd_open_a_segment(site: Recorded, tmp_path: Path) -> None:
+    script = 'tail -n +3 "$1" | "$2" -d -i "$3" | "$4" -d'
+    words = ["sh", "-c", script, "sh", with_revision(site, 6), AGE, tmp_path / "key", ZSTD]
+    assert SECRET in subprocess.run(words, capture_output=True, check=True).stdout
 
 
 def test_every_changed_byte_is_noticed(site: Recorded) -> None:
@@ -138,19 +149,25 @@ async def test_a_forged_segment_is_refused(
     assert cause in await refusal(site)
 
 
-async def test_an_unsigned_segment_with_an_old_date_is_not_the_latest(site: Recorded) -> None:
-    newest = parsed(
-        name_of(site, site.segments[-1]), site.segments[-1].read_bytes(), site.chains.keys
-    )
-    mark = newest.head.marks[-1]
-    old = replace(mark, answered=mark.answered.replace(year=2001, day=1))
-    head = replace(newest.head, number=newest.head.number + 1, previous=newest.digest, marks=(old,))
-    (site.store.root / head.name).write_bytes(packed(head, bytes(4), SegmentKeys(Keyring()))[0])
-    assert "is not signed" in await refusal(site)
+@pytest.mark.parametrize("is_appended", [False, True], ids=["in the middle", "at the end"])
+async def test_an_old_date_does_not_replace_a_signature(site: Recorded, is_appended: bool) -> None:
+    file = site.segments[-1] if is_appended else with_revision(site, 6)
+    real = parsed(name_of(site, file), file.read_bytes(), site.chains.keys)
+    now = real.head.marks[-1]
+    old = replace(now, answered=now.answered.replace(year=2001, day=1))
+    head = replace(real.head, marks=(old, now, old))
+    body = site.chains.keys.unseal(real.body, file.name).replace(b"secret", b"forged")
+    if is_appended:
+        head = replace(head, number=head.number + 1, previous=real.digest, after=head.last)
+    (site.store.root / head.name).write_bytes(packed(head, body, SegmentKeys(Keyring()))[0])
+    time = now.asked if is_appended else site.note.until
+    for moment in (LATEST, PastMoment(revision=6), PastMoment(time)):
+        assert f"{head.name} is not signed" in await refusal(site, moment)
 
 
-async def test_a_missing_base_is_named(site: Recorded) -> None:
-    next(site.store.root.glob("prod/*.json")).unlink()
+@pytest.mark.parametrize("lost", ["prod/*.json", "prod/*.age"])
+async def test_a_missing_base_is_named(site: Recorded, lost: str) -> None:
+    next(site.store.root.glob(lost)).unlink()
     with pytest.raises(BrokenChain) as refused:
         await site.keys_at(EARLY)
     assert "which the segments continue, is missing" in refused.value.why

@@ -12,20 +12,31 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.backups.checking import backups
-from etcdpilot.backups.stream import following
+from etcdpilot.backups.keyring import WITHOUT_SIGNATURE, Keyring
+from etcdpilot.backups.stream import following, recorder
 from etcdpilot.backups.stream.moments import NotRecorded, locate
 from etcdpilot.backups.stream.pruning import delete_segments, expired_segments
 from etcdpilot.backups.stream.rebuilding import rebuilt
 from etcdpilot.backups.stream.recorder import bytes_for_base
+from etcdpilot.backups.stream.segments import packed, parsed
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.txn import Put
+from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd import comparison
+from etcdpilot.model.etcd.answers import Header
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.workflows.backups import take_backup
+from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import RECORDING
+from etcdpilot.workflows.backups import prune, take_backup
 from etcdpilot.workflows.opening import open_external
 from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries
 from tests.local.stream.helping import Recorded, eventually, recorded_cluster
@@ -361,7 +372,7 @@ async def test_another_history_with_the_same_id_is_not_appended(
     await is_exact(site, periods=2)
 
 
-@pytest.mark.parametrize("lost", ["prod/*.json", "prod.stream/*/*002.seg"])
+@pytest.mark.parametrize("lost", ["prod/*.json", "prod/*.db", "prod.stream/*/*002.seg"])
 async def test_a_file_that_is_deleted_meanwhile_is_a_gap_too(site: Recorded, lost: str) -> None:
     async with site.recording(audit=0.1, heartbeat=0.1):
         await site.write(3)
@@ -371,6 +382,109 @@ async def test_a_file_that_is_deleted_meanwhile_is_a_gap_too(site: Recorded, los
         await site.write(3)
     assert "is missing in the store" in site.note.gaps[0].why
     assert (await site.keys_at(LATEST))[0] == await site.live()
+
+
+async def test_a_segment_that_is_replaced_meanwhile_is_a_gap_too(site: Recorded) -> None:
+    put = site.store.put
+
+    async def overwritten(name: str, content: bytes) -> None:
+        """By another recorder, in a store without conditional writes."""
+        if name.endswith("003.seg"):
+            own = parsed(name, content, site.chains.keys)
+            other = replace(own.head, marks=own.head.marks[:1])
+            content = packed(other, site.chains.keys.unseal(own.body, name), site.chains.keys)[0]
+        await put(name, content)
+
+    site.store.put = overwritten
+    async with site.recording(audit=0.1, heartbeat=0.1):
+        await eventually(lambda: sum("Recording from" in each for each in site.said) == 2)
+        await site.write(3)
+    assert "was replaced" in site.note.gaps[0].why
+    assert (await site.keys_at(LATEST))[0] == await site.live()
+
+
+async def test_the_latest_moment_names_a_snapshot_that_is_newer(site: Recorded) -> None:
+    async with site.recording():
+        await site.write(1)
+    await save(site)
+    assert "is newer" not in (await site.keys_at(LATEST))[1]
+    await site.write(1)
+    name = await save(site)
+    assert f"{name} is newer: it has revision 3" in (await site.keys_at(LATEST))[1]
+
+
+@pytest.mark.parametrize("is_noted", [True, False], ids=["its own", "perhaps forged"])
+async def test_once_it_signs_it_takes_a_new_base(site: Recorded, is_noted: bool) -> None:
+    async with site.recording():
+        await site.write(3)
+    if not is_noted:
+        StateFolder(site.root).amend(RECORDING, lambda _: Recording())
+    signing = BackupKeys(signed_by=(new_signing_key()[1],))
+    site.store.keyring = Keyring(signing, StateFolder(site.root))
+    async with site.recording():
+        await site.has_said("backups are signed now" if is_noted else "is not signed")
+        await site.write(3)
+        await site.stored()
+        await site.write(3)
+    await is_exact(site, periods=1 if is_noted else 2)
+    with pytest.raises(Refused) as refused:
+        await site.keys_at(PastMoment(revision=3))
+    assert "--without-signature" in refused.value.why
+    token = WITHOUT_SIGNATURE.set(True)
+    keys, notes = await site.keys_at(PastMoment(revision=3))
+    WITHOUT_SIGNATURE.reset(token)
+    assert keys == await site.live(3) and "not proven" in notes
+
+
+async def test_keys_that_are_lost_meanwhile_are_a_gap(site: Recorded) -> None:
+    site.store.keyring = Keyring(
+        BackupKeys((public_key_of(new_identity()),)), StateFolder(site.root)
+    )
+    async with site.recording(audit=0.2, heartbeat=0.1):
+        await site.write(3)
+        for file in site.root.glob("backup-*"):
+            file.unlink()
+        await eventually(lambda: sum("Recording from" in each for each in site.said) == 2)
+        await site.write(3)
+    assert site.note.gaps and (await site.keys_at(LATEST))[0] == await site.live()
+
+
+async def test_a_compaction_that_a_restored_cluster_reports_is_no_gap(
+    site: Recorded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    real = recorder.present
+
+    async def restored(client: CoreClient) -> Header:
+        return replace(await real(client), cluster_id=1)
+
+    async def compacted(self: following.Follower) -> None:
+        monkeypatch.setattr(recorder, "present", restored)
+        raise following.ChainEnded("a compaction overtook the recorder")
+
+    monkeypatch.setattr(following.Follower, "follow", compacted)
+    async with site.recording():
+        await site.has_said("new ID")
+    assert not site.note.gaps and not any("GAP" in each for each in site.said)
+
+
+async def test_a_schedule_keeps_the_last_data_of_an_earlier_cluster(
+    site: Recorded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with site.recording():
+        await site.write(3)
+    old = await save(site)
+    site.cluster.members["a"].kill()
+    new = RawCluster(usual_binaries()[-1], site.folder / "new", members=1, tls=False)
+    async with recorded_cluster(new, site.folder) as empty, empty.recording():
+        await empty.has_said("Recording from")
+        own = (await empty.client.kv.range("x")).header.cluster_id
+    monkeypatch.setattr("etcdpilot.workflows.backups.own_cluster_ids", lambda _: (f"{own:x}",))
+    rules = (site.store, "prod", RetentionPolicy(last=1), site.root)
+    at_once = StreamSpec(timedelta(0))
+    pruned = await prune(*rules, delete=True, stream=at_once)
+    assert not pruned.has_gone and old in [each.manifest.name for each in pruned.kept]
+    assert len((await site.keys_at(PastMoment(revision=4)))[0]) == 3
+    assert len((await prune(*rules, delete=True, stream=at_once, every=True)).gone) == 2
 
 
 async def test_pruning_leaves_every_kept_moment_restorable(site: Recorded) -> None:

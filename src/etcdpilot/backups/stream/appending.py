@@ -54,6 +54,7 @@ class PatientChains(Chains):
 
     def __init__(self, chains: Chains, listener: RecorderListener) -> None:
         super().__init__(chains.store, chains.cluster, chains.keys, chains.noted)
+        self.unsigned = chains.unsigned
         self._plain, self._listener = chains, listener
 
     async def files(self, prefix: str) -> tuple[StoredFile, ...]:

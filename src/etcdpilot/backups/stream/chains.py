@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import islice
 
+from etcdpilot.backups.catalogue import SNAPSHOT_ENDINGS
 from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, StoredFile
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.backups.stream.segments import (
@@ -28,7 +29,7 @@ from etcdpilot.backups.stream.segments import (
 )
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.reports.stream import Recording
+from etcdpilot.model.reports.stream import Recording, in_utc
 
 READ_AHEAD, BYTES_AHEAD = 16, 4 << 20
 MOST_DAMAGED = 20  # segments in a row that are reported one by one
@@ -79,13 +80,15 @@ class Chain:
 
 @dataclass
 class Chains:
-    """`noted`: what the recorder has noted on this machine."""
+    """`noted`: what the recorder has noted on this machine. `unsigned`: the names of segments
+    that were read, and claim to be from before this cluster began to sign."""
 
     store: SnapshotStore
     cluster: str
     keys: SegmentKeys
     noted: Recording | None = None
     sizes: dict[str, dict[int, int]] = field(default_factory=dict)  # by cluster ID and number
+    unsigned: set[str] = field(default_factory=set)
 
     async def look(self, cluster_id: str = "") -> None:
         """Fill `sizes`, for one chain or for all."""
@@ -129,13 +132,28 @@ class Chains:
         """BrokenChain unless it is there and intact."""
         name = segment_name(self.cluster, cluster_id, number)
         try:
-            return parsed(name, await self.content(name), self.keys)
+            segment = parsed(name, await self.content(name), self.keys)
         except NoBucket:
             raise
         except NotThere:
             raise BrokenChain(self.missing(cluster_id, number)) from None
         except BadSegment as wrong:
             raise BrokenChain(f"The segment {name} {wrong}.") from None
+        if (
+            segment.doubt
+            and not self.keys.judge(segment.digest, segment.signature, None).is_accepted
+        ):
+            self.unsigned.add(name)
+        return segment
+
+    def require_signed(self, head: SegmentHead) -> None:
+        """Those from before the signing key are listed and pruned. But nothing is built from them,
+        because a forger can give a segment an old date too."""
+        if head.name in self.unsigned:
+            raise BrokenChain(
+                f"The segment {head.name} is not signed, although this cluster signs its backups. "
+                f"If signing began after {in_utc(head.until)}, add --without-signature."
+            )
 
     async def content(self, name: str) -> bytes:
         return b"".join([chunk async for chunk in self.store.get(name)])
@@ -161,6 +179,7 @@ class Chains:
                 segment = await ahead.popleft()[1]
                 if before is not None and begins_anew(segment.head):
                     return
+                self.require_signed(segment.head)
                 if before is not None:
                     require_link(before, segment)
                 yield (before := segment)
@@ -198,7 +217,7 @@ class Chains:
             head = last if first == last.number else (await self.segment(cluster_id, first)).head
         except BrokenChain as broken:
             return Stretch(last, last, None, broken.why)
-        if f"{base.name}.json" not in backups:
+        if not is_among(base, backups):
             return Stretch(head, last, None, self.missing_base(base))
         absent = self.first_absent(last)
         if not absent:
@@ -209,6 +228,9 @@ class Chains:
         except BrokenChain:
             usable = None
         return Stretch(head, last, usable, self.missing(cluster_id, absent))
+
+    async def has_base(self, base: ChainBase) -> bool:
+        return is_among(base, {each.name for each in await self.files(base.name)})
 
     def missing_base(self, base: ChainBase) -> str:
         return f"The snapshot {base.name}, which the segments continue, is missing in {self.store.url}."
@@ -238,6 +260,11 @@ class Chains:
         if newest.digest != noted.digest:
             return f"The segment {newest.head.name} is not the one that the recorder has written."
         return ""
+
+
+def is_among(base: ChainBase, names: Collection[str]) -> bool:
+    has_snapshot = any(base.name + each in names for each in SNAPSHOT_ENDINGS)
+    return has_snapshot and f"{base.name}.json" in names
 
 
 def room_in(ahead: Collection[tuple[int, object]]) -> int:

@@ -17,16 +17,19 @@ from etcdpilot.model.etcd.answers import EventType, WatchEvent
 
 @dataclass(frozen=True, slots=True)
 class RecordedHistory:
-    """`covered`: the first and last revision of each period that was searched."""
+    """`covered`: the first and last revision of each period that was searched.
+    `has_unsigned`: some were not, because they are not signed."""
 
     events: tuple[WatchEvent, ...]
     covered: tuple[tuple[int, int], ...]
+    has_unsigned: bool
 
 
 async def recorded_history(chains: Chains, chain: Chain, key: bytes, upto: int) -> RecordedHistory:
     """Reads the base and the segments of each period, as far as revision `upto`."""
     events: dict[int, WatchEvent] = {}
     covered: list[tuple[int, int]] = []
+    has_unsigned = False
 
     def note(name: bytes, value: bytes) -> None:
         if key_of(value) == key:
@@ -38,6 +41,9 @@ async def recorded_history(chains: Chains, chain: Chain, key: bytes, upto: int) 
     for stretch in chain.stretches:
         base, end = stretch.base, stretch.usable
         if end is None or (covered and covered[-1][1] >= upto):
+            continue
+        if {stretch.first.name, stretch.last.name} & chains.unsigned:
+            has_unsigned = True
             continue
         if not covered or covered[-1][1] < base.revision:
             async with verified_base(chains, Located(stretch, base.revision)) as snapshot:
@@ -55,4 +61,5 @@ async def recorded_history(chains: Chains, chain: Chain, key: bytes, upto: int) 
                 covered[-1] = (covered[-1][0], max(covered[-1][1], head.last))
                 if head.number >= end.number or head.last >= upto:
                     break
-    return RecordedHistory(tuple(events[each] for each in sorted(events)), tuple(covered))
+    ordered = tuple(events[each] for each in sorted(events))
+    return RecordedHistory(ordered, tuple(covered), has_unsigned)

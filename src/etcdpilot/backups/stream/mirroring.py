@@ -2,41 +2,64 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 from etcdpilot.backups.catalogue import read_manifest
-from etcdpilot.backups.copying import copy_backup
-from etcdpilot.backups.interface import AlreadyThere, NoBucket, NotThere
+from etcdpilot.backups.copying import DamagedOriginal, copy_backup
+from etcdpilot.backups.interface import AlreadyThere, NoBucket, NotThere, StoreFailed
 from etcdpilot.backups.stream.chains import Chains
-from etcdpilot.backups.stream.segments import BadSegment, ChainBase, folder_of_chains, parsed
+from etcdpilot.backups.stream.segments import (
+    BadSegment,
+    ChainBase,
+    SegmentHead,
+    folder_of_chains,
+    parsed,
+)
 from etcdpilot.libs.archives.formats import is_age
+from etcdpilot.model.errors import SpecError
 
 
 @dataclass
 class ChainMirror:
-    """`waiting`: the names of the segments that are not copied yet."""
-
     first: Chains
     second: Chains
-    waiting: set[str] = field(default_factory=set)
-    _has_compared: bool = False
+    _waiting: set[str] = field(default_factory=set)  # names of segments
+    _left_out: set[str] = field(default_factory=set)  # they will never be copied
     _bases: set[str] = field(default_factory=set)
+    _must_compare: bool = True
+    _number: int = 0
+    _problem: str = ""  # with one file, which must not hold up the others
+
+    def add(self, head: SegmentHead) -> None:
+        """After a jump, another recorder has written some, and may not have copied them."""
+        self._waiting.add(head.name)
+        self._must_compare |= head.number != self._number + 1
+        self._number = head.number
+
+    def compare_again(self) -> None:
+        self._must_compare = True
 
     async def catch_up(self) -> None:
-        """After an error, the next call continues."""
-        if not self._has_compared:
-            folder = folder_of_chains(self.first.cluster)
-            there = {each.name for each in await self.second.files(folder)}
-            self.waiting |= {each.name for each in await self.first.files(folder)} - there
-            self._has_compared = True
-        for name in sorted(self.waiting):
+        """Raises an error unless the second store has everything. The next call continues."""
+        if self._must_compare:
+            await self._compare()
+        for name in sorted(self._waiting):
             try:
                 await self._copy(name)
             except NotThere as error:  # it was pruned meanwhile
                 if isinstance(error, NoBucket) or error.host != self.first.store.url:
                     raise
-            self.waiting.discard(name)
+            self._waiting.discard(name)
+        if self._problem:
+            raise StoreFailed(self.second.store.url, self._problem)
+
+    async def _compare(self) -> None:
+        folder = folder_of_chains(self.first.cluster)
+        there = set(await self.second.files(folder))
+        lacking = {each.name for each in await self.first.files(folder) if each not in there}
+        self._left_out &= lacking
+        self._waiting |= lacking - self._left_out
+        self._must_compare, self._problem, self._bases = False, "", set()
 
     async def _copy(self, name: str) -> None:
         """Once backups are encrypted, nothing plain is copied."""
@@ -44,21 +67,30 @@ class ChainMirror:
         try:
             base = parsed(name, content, keys).head.base
         except BadSegment:
-            return
-        if keys.recipients and not base.recipients and not is_encrypted(content):
+            base = None
+        if base is None or (keys.recipients and not base.recipients and not is_encrypted(content)):
+            self._left_out.add(name)
             return
         if base.recipients or not keys.recipients:
             await self._copy_base(base)
-        with suppress(AlreadyThere):
+        try:
             await self.second.store.put(name, content)
+        except AlreadyThere:
+            if await self.second.content(name) != content:
+                self._problem = (
+                    f"{self.second.store.url} has other content in {name}, which is not overwritten. "
+                    "Move the segments of that folder to another place."
+                )
 
     async def _copy_base(self, base: ChainBase) -> None:
-        name = f"{base.name}.json"
         if base.name in self._bases:
             return
-        if not await self.second.files(name) and await self.first.files(name):
-            manifest = await read_manifest(self.first.store, name)
-            await copy_backup(manifest, self.first.store, self.second.store)
+        if not await self.second.has_base(base) and await self.first.has_base(base):
+            try:
+                manifest = await read_manifest(self.first.store, f"{base.name}.json")
+                await copy_backup(manifest, self.first.store, self.second.store)
+            except (DamagedOriginal, SpecError) as error:
+                self._problem = f"{base.name} was not copied. {error.what}"
         self._bases.add(base.name)
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
+from etcdpilot.backups.checking import backups
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains, Stretch, begins_anew
 from etcdpilot.backups.stream.periods import periods_of
 from etcdpilot.backups.stream.segments import SegmentHead, TimeMark
@@ -23,6 +24,10 @@ MOST_NAMED = 5  # periods in an error
 
 class NotRecorded(SpecError):
     """No chain has this moment."""
+
+
+class NothingRecorded(NotRecorded):
+    """The store has no chain."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,12 +52,17 @@ async def locate(chains: Chains, moment: PastMoment) -> Located:
         located = at_revision(found, moment.revision)
     elif moment.time is None:
         located = at_end(found)
-        await require_signed(chains, located)
     else:
         located = await at_time(chains, found, moment.time)
     if located is None:
         raise not_recorded(chains, found, moment)
-    return located
+    last, notes = located.stretch.last, located.notes
+    chains.require_signed(last)  # it names the base
+    if located.cluster_id != found[-1].cluster_id:
+        notes += (f"It is from before a restore, when the cluster had the ID {last.cluster_id}.",)
+    if moment.time is None and not moment.revision:
+        notes += await later_than(chains, last)
+    return replace(located, notes=notes)
 
 
 def newest_first(chains: Sequence[Chain]) -> list[Stretch]:
@@ -81,16 +91,17 @@ def at_end(chains: Sequence[Chain]) -> Located | None:
     )
 
 
-async def require_signed(chains: Chains, end: Located | None) -> None:
-    """A forger can give a segment without a signature an old date, and so have it accepted."""
-    if end is None:
-        return
-    newest = await chains.segment(end.cluster_id, end.stretch.last.number)
-    if not chains.keys.judge(newest.digest, newest.signature, None).is_accepted:
-        raise BrokenChain(
-            f"The newest segment, {newest.head.name}, is not signed, although this cluster signs its "
-            "backups. To use it anyway, add --without-signature."
-        )
+async def later_than(chains: Chains, end: SegmentHead) -> tuple[str, ...]:
+    """Notes about data that is newer than the end of this recording."""
+    stored, noted = (await backups(chains.store, chains.cluster)).backups, chains.noted
+    notes = [
+        f"! The snapshot {each.name} is newer: it has revision {each.revision}, of {in_utc(each.taken_at)}."
+        for each in stored[-1:]
+        if each.taken_at > end.until and each.revision != end.last
+    ]
+    if noted and noted.until and noted.until > end.until and noted.revision != end.last:
+        notes.append(f"! {noted.store} has got later changes, up to revision {noted.revision}.")
+    return tuple(notes)
 
 
 async def at_time(chains: Chains, found: Sequence[Chain], time: datetime) -> Located | None:
@@ -99,6 +110,7 @@ async def at_time(chains: Chains, found: Sequence[Chain], time: datetime) -> Loc
     if stretch is None:
         return None
     head = await head_at(chains, stretch, time)
+    chains.require_signed(head)
     mark = [each for each in head.marks if each.answered <= time][-1]
     following = next((each for each in head.marks if each.answered > time), None)
     notes: tuple[str, ...]
@@ -117,6 +129,7 @@ async def at_time(chains: Chains, found: Sequence[Chain], time: datetime) -> Loc
         if earlier is None or begins_anew(stretch.first):
             return None
         stretch = earlier.stretch
+    notes = (f"That is the cluster at {in_utc(time)}.", *notes)
     return Located(stretch, mark.revision, head.users, notes)
 
 
@@ -161,7 +174,7 @@ def not_recorded(chains: Chains, found: Sequence[Chain], moment: PastMoment) -> 
     if problems:
         return BrokenChain("\n".join([*problems, *periods]))
     if not periods:
-        return NotRecorded(
+        return NothingRecorded(
             f"No changes of {chains.cluster} are recorded in {chains.store.url}.",
             remedy=Remedy(
                 "To see the snapshots:",

@@ -33,6 +33,10 @@ class SegmentKeys:
         self._keyring = keyring
         self._public: Keyring | None = None
 
+    def read_again(self) -> None:
+        """The state directory may have been lost or replaced. Makes the keys that are missing."""
+        self.sealing, self._public = self._keyring.sealing(), None
+
     @cached_property
     def sealing(self) -> Sealing:
         return self._keyring.sealing()

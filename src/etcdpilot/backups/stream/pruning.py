@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -29,8 +30,11 @@ class ChainPruning:
         return manifest.name in self.bases or as_hex(manifest.cluster_id or 0) in self.unclear
 
 
-async def expired_segments(chains: Chains, keep_since: datetime) -> ChainPruning:
-    """Whole stretches that end before that time. The newest one always stays."""
+async def expired_segments(
+    chains: Chains, keep_since: datetime, own: Collection[str] = ()
+) -> ChainPruning:
+    """Whole stretches that end before that time. The newest one always stays, and if the `own`
+    cluster IDs are known, that of each other chain too."""
     found = await chains.all()
     readable = [chain for chain in found if chain.stretches]
     names: list[str] = []
@@ -38,7 +42,7 @@ async def expired_segments(chains: Chains, keep_since: datetime) -> ChainPruning
     for chain in readable:
         numbers = sorted(chains.sizes[chain.cluster_id])
         kept = [each for each in chain.stretches if each.last.until >= keep_since]
-        if chain is readable[-1] or chain.lost_end:
+        if chain is readable[-1] or chain.lost_end or (own and chain.cluster_id not in own):
             kept.append(chain.stretches[-1])
         if (
             chain.problems

@@ -35,7 +35,7 @@ from etcdpilot.model.units import plural
 
 # How far beyond the moment a hash is searched for.
 SEGMENTS_AHEAD, BYTES_AHEAD = 200, 64 << 20
-NO_HASH = "etcd's hash of keys delays writes, so it is recorded only for databases up to 32 MiB, and with each snapshot."
+NO_HASH = "One is recorded with each new base, and each minute if the database has at most 32 MiB."
 
 
 @dataclass
@@ -135,7 +135,7 @@ async def rebuilt(
 @asynccontextmanager
 async def verified_base(chains: Chains, located: Located) -> AsyncIterator[BackupInput]:
     base = located.stretch.base
-    if not await chains.files(f"{base.name}.json"):
+    if not await chains.has_base(base):
         raise BrokenChain(chains.missing_base(base))
     async with snapshot_named(base.name, chains.store, chains.cluster) as snapshot:
         verdict = await judge(snapshot, Expected())

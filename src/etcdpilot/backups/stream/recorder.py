@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from time import monotonic
@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.backups.checking import backups
 from etcdpilot.backups.comparing import hash_of_member
+from etcdpilot.backups.signing import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.backups.stream.appending import (
     ChainWriter,
@@ -28,6 +29,7 @@ from etcdpilot.backups.stream.following import (
     A_SEGMENT,
     ChainEnded,
     Follower,
+    OtherCluster,
     present,
     users_digest,
 )
@@ -73,7 +75,8 @@ def bytes_for_base(size: int, quota: int, least: int) -> int:
 
 
 class Recorder:
-    """`snapshot` stores a new one in the store of `chains`. `quota`: that of the cluster file."""
+    """`snapshot` stores a new one in the store of `chains`. `quota`: that of the cluster file.
+    `second`: the store to which somebody else copies the segments."""
 
     def __init__(
         self,
@@ -83,11 +86,12 @@ class Recorder:
         listener: RecorderListener,
         pace: Pace,
         quota: int = 0,
+        second: Chains | None = None,
     ) -> None:
         self._chains = PatientChains(chains, listener)
         self._writer = ChainWriter(self._chains, listener)
         self._connection, self._snapshot = connection, snapshot
-        self._listener, self._pace = listener, pace
+        self._listener, self._pace, self._second = listener, pace, second
         self._quota = quota if quota > 0 else DEFAULT_QUOTA
         self._cluster_id = 0
         self._head: SegmentHead  # the last one that was cut; the store may not have it yet
@@ -98,11 +102,12 @@ class Recorder:
         self._hashed = 0
         self._open_leases: dict[int, int] = {}  # the first revision of each
         self._base_at = monotonic()
+        self._unsigned_base = ""  # the name of one that needs segments without a signature
 
     async def run(self) -> None:
         """Until it is cancelled. Raises OtherCluster, or ClusterFailed if etcd does not answer."""
         self._cluster_id = (await present(self._connection.client())).cluster_id
-        _ = self._chains.keys.sealing  # makes the keys before any segment is judged by them
+        self._chains.keys.read_again()  # before any segment is judged by them
         gap = await self._resume()
         while True:
             try:
@@ -110,6 +115,9 @@ class Recorder:
                     await self._begin(gap)
                 await self._record()
             except ChainEnded as why:
+                # A restored cluster reports a compaction, before any answer has shown its ID.
+                if (await present(self._connection.client())).cluster_id != self._cluster_id:
+                    raise OtherCluster from None
                 gap = str(why)
             except OtherRecorder:
                 await self._stand_by()
@@ -123,20 +131,42 @@ class Recorder:
 
     async def _resume(self) -> str | None:
         """None if the chain can be continued. Otherwise why not; nothing if it is a new one."""
-        chain, noted = await self._look(), self._chains.witness
+        noted = self._chains.witness
         written = noted.number if noted and noted.cluster_id == self._id else 0
+        copied = 0 if written else await self._last_copied()
+        chain = await self._look()
         self._writer.number = max([written, *self._chains.sizes.get(self._id, ())])
         self._writer.digest = ""
+        if copied > self._writer.number:  # these names are taken there
+            self._writer.number = copied
+            return "this store lacks the newest segments of the second one"
         if chain is None:
             return ""
         if why := chain.lost_end or (chain.stretches[-1].problem if chain.stretches else ""):
-            return why[0].lower() + why[1:].removesuffix(".")
-        newest = await self._chains.segment(self._id, self._writer.number)
+            return as_clause(why)
+        try:
+            newest = await self._chains.segment(self._id, self._writer.number)
+            oldest = await self._chains.segment(self._id, newest.head.base.needs_from)
+        except BrokenChain as broken:
+            return as_clause(broken.why)
+        unsigned = self._chains.unsigned
+        # To continue a forged one would give its base a signature.
+        if newest.head.name in unsigned and not (noted and noted.digest == newest.digest):
+            return f"the segment {newest.head.name} is not signed"
+        self._unsigned_base = newest.head.base.name if oldest.head.name in unsigned else ""
         self._head, self._writer.digest = newest.head, newest.digest
         age = datetime.now(UTC) - chain.stretches[-1].since
         self._base_at = monotonic() - age.total_seconds()
         self._listener.says(f"Continuing after revision {newest.head.last}.")
         return None
+
+    async def _last_copied(self) -> int:
+        """0 if the second store does not tell it. The copying then reports names that are taken."""
+        if self._second is None:
+            return 0
+        with suppress(EtcdpilotError, TimeoutError):
+            await asyncio.wait_for(self._second.look(self._id), self._pace.give_up)
+        return max(self._second.sizes.get(self._id, ()), default=0)
 
     async def _look(self) -> Chain | None:
         chain = next((x for x in await self._chains.all() if x.cluster_id == self._id), None)
@@ -182,7 +212,8 @@ class Recorder:
             newest = stored[-1]
             is_recent = 0 <= (datetime.now(UTC) - newest.taken_at) / timedelta(days=1) < 1
             has_same_keys = recipients_of(newest) == self._chains.keys.recipients
-            if is_recent and has_same_keys and newest.hash_of_keys:
+            origin = authenticity_of(newest, self._chains.store.keyring, is_named=False)
+            if is_recent and has_same_keys and origin.is_accepted and newest.hash_of_keys:
                 return newest if await self._hash(newest.revision) == newest.hash_of_keys else None
         return None
 
@@ -198,7 +229,7 @@ class Recorder:
             await asyncio.sleep(pause)
             pause = min(2 * pause, 60 * self._pace.retry)
         if manifest.cluster_id != self._cluster_id:
-            raise ClusterFailed(f"{manifest.member} belongs to another cluster.")
+            raise OtherCluster
         return manifest
 
     def _base_of(self, manifest: Manifest, users: str, segment: int) -> ChainBase:
@@ -357,6 +388,8 @@ class Recorder:
             return "users or roles have changed"
         if self._chains.keys.recipients != base.recipients:
             return "backups are encrypted for other keys now"
+        if base.name == self._unsigned_base:
+            return "backups are signed now"
         if head.bytes_since_base > bytes_for_base(base.size, self._quota, self._pace.base_bytes):
             return "many changes were recorded"
         is_upgraded = self._release and self._release.split(".")[:2] != base.etcd.split(".")[:2]
@@ -399,18 +432,31 @@ class Recorder:
         return await hash_of_member(member, revision, ANSWER_SECONDS + seconds_for(status.db_size))
 
     async def _audit(self) -> None:
-        """Somebody may delete files of the chain, such as a lifecycle rule of the bucket."""
-        chains = self._chains
+        """Somebody may delete files of the chain, such as a lifecycle rule of the bucket. Each
+        segment is also read once: without conditional writes, another recorder can replace it."""
+        chains, read = self._chains, self._head.number + 1
         while True:
             await asyncio.sleep(self._pace.audit)
             if self._writer.unsent is not None:
                 continue
             head = self._head
+            chains.keys.read_again()
             await chains.look(self._id)
             if absent := chains.first_absent(head):
                 raise ChainEnded(f"segment {absent} of the chain is missing in the store")
-            if not await chains.files(f"{head.base.name}.json"):
+            if not await chains.has_base(head.base):
                 raise ChainEnded(f"the snapshot {head.base.name} is missing in the store")
+            first = max(read, head.base.needs_from)
+            try:
+                async with aclosing(chains.in_order(self._id, first)) as segments:
+                    async for segment in segments:
+                        read = segment.head.number
+            except BrokenChain as broken:
+                raise ChainEnded(as_clause(broken.why)) from None
+
+
+def as_clause(sentence: str) -> str:
+    return sentence[0].lower() + sentence[1:].removesuffix(".")
 
 
 def recipients_of(manifest: Manifest) -> str:

@@ -152,8 +152,9 @@ def parsed(name: str, content: bytes, keys: SegmentKeys) -> Segment:
     head = head_of(line)
     trust = keys.judge(digest, signature, head.until)
     if not trust.is_accepted:
+        cure = "If that key is yours, add it there. " if trust.unknown_signer else ""
         raise BadSegment(
-            f"is not trusted: {trust.doubt}. To use it anyway, add --without-signature"
+            f"is not trusted: {trust.doubt}. {cure}To use it anyway, add --without-signature"
         )
     if hashlib.sha256(body).hexdigest() != head.body_sha256:
         raise BadSegment("is damaged: its body does not have the SHA-256 that its head names")

@@ -7,6 +7,8 @@ import signal
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
@@ -16,6 +18,10 @@ from etcdpilot.console.invocation import FILE, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.stream import in_utc
+
+if TYPE_CHECKING:
+    from etcdpilot.model.spec.cluster import ClusterSpec
+    from etcdpilot.workflows.selected import SelectedCluster
 
 FILE_SECONDS = 5.0
 
@@ -42,7 +48,8 @@ async def until_stopped(call: Invocation, url: str | None) -> None:
 
 
 async def follow_the_file(call: Invocation, url: str | None) -> None:
-    """Begins again when the cluster file changes, so that new members, stores and keys apply."""
+    """Begins again when the cluster file or the login of a store changes, so that new members,
+    stores and keys apply."""
     from etcdpilot.backups.stream.recorder import first_to_end
     from etcdpilot.workflows.streaming import record_selected
 
@@ -50,15 +57,19 @@ async def follow_the_file(call: Invocation, url: str | None) -> None:
 
     async def await_change() -> None:
         nonlocal chosen, reached
-        seen = None
+        seen, logins = None, login_times(chosen.wanted)
         while True:
             await asyncio.sleep(FILE_SECONDS)
+            if login_times(chosen.wanted) != logins and has_usable_logins(chosen):
+                log("The credentials of a store have changed.")
+                return
             with suppress(OSError):
                 if seen == (seen := chosen.file.stat().st_mtime_ns):
                     continue
             try:
                 if (now := call.select_cluster(needs_hosts=False)).wanted != chosen.wanted:
                     chosen, reached = now, call.choose_cluster()
+                    log(f"{chosen.file} has changed.")
                     return
             except EtcdpilotError as error:
                 log(f"! {error.what} Going on with the earlier settings.")
@@ -66,7 +77,26 @@ async def follow_the_file(call: Invocation, url: str | None) -> None:
     while True:
         recording = record_selected(chosen, url, partial(opened, reached, call.external), log)
         await first_to_end((recording, await_change()), [])
-        log(f"{chosen.file} has changed.")
+
+
+def login_times(wanted: ClusterSpec) -> dict[str, int]:
+    """When the files with credentials and CAs were written."""
+    times = {}
+    for store in wanted.backup.stores if wanted.backup else ():
+        for path in (value for name, value in store.options if name.endswith("-file")):
+            with suppress(OSError):
+                times[path] = Path(path).stat().st_mtime_ns
+    return times
+
+
+def has_usable_logins(chosen: SelectedCluster) -> bool:
+    """One that is half written must not end the recording."""
+    from etcdpilot.workflows.backups import stores_of
+
+    try:
+        return bool(stores_of(chosen.wanted, chosen.state))
+    except EtcdpilotError:
+        return False
 
 
 def log(text: str) -> None:

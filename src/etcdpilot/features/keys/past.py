@@ -138,6 +138,10 @@ async def with_recorded(
         return list(live)
     for problem in chain.problems:
         click.echo(clean(f"! {problem}"), err=True)
+    if recorded.has_unsigned:
+        click.echo(
+            "! Changes that are not signed are left out. --without-signature shows them.", err=True
+        )
     spans = sorted((*recorded.covered, (oldest, oldest)))
     gaps = [
         (end + 1, CompactedGap(end + 1, max(start, end + 2)))

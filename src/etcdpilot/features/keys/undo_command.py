@@ -12,7 +12,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import with_keys
+from etcdpilot.console.backup_stores import key_options, with_keys
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only, shown
@@ -64,7 +64,7 @@ def undo(
     """Give the keys below PREFIX their earlier values, and delete those that were created later.
 
     Shows the differences and asks first. A key that somebody changes after that stays as it is, and
-    the command then exits with 1. After an interruption, run it again.
+    the command then exits with 1. After an interruption, run it again with the same --revision.
     """
     from etcdpilot.features.keys.past import PastState
 
@@ -107,9 +107,25 @@ async def carry_out(
     from etcdpilot.features.keys.reading import KeySelection
     from etcdpilot.workflows.keys.undoing import KeyUndo, plan_undo
 
+    is_agreed = False
+
     async def agree() -> None:
+        nonlocal is_agreed
         if not past.where.yes:
             await wait_for_answer(lambda: confirm(f"Change {plural(len(plan.reversals), 'key')}?"))
+        is_agreed = True
+
+    def how_to_continue() -> Remedy:
+        """With the revision, because `10m` and `latest` move on."""
+        again = Command("kv undo {}", shown(prefix))
+        if past.backup is not None:
+            again = again.plus("--backup {}", past.backup)
+        if past.backup is None or revision:
+            again = again.plus("--revision {}", revision or earlier.header.revision)
+        switches = options | {"ignore_hash": past.ignore_hash}
+        flags = [f"--{name.replace('_', '-')}" for name, is_on in switches.items() if is_on]
+        done = f"{len(work.undone)} of {plural(len(plan.reversals), 'key')} were changed."
+        return Remedy(f"{done} To continue:", again.plus("{}", [*flags, *key_options()]))
 
     counter = views.Counter(as_json)
     async with past.where.client() as client:
@@ -122,15 +138,14 @@ async def carry_out(
             if plan.reversals and not dry_run:
                 await work.run(agree)
         except ClusterFailed as error:
-            again = Command("kv undo {}", shown(prefix))
-            if past.backup is not None:
-                again = again.plus("--backup {}", past.backup)
-            if past.backup is None or revision:
-                again = again.plus("--revision {}", revision or earlier.header.revision)
-            flags = [f"--{name.replace('_', '-')}" for name, is_on in options.items() if is_on]
-            done = f"{len(work.undone)} of {plural(len(plan.reversals), 'key')} were changed. To continue:"
-            error.advice = Remedy(error.advice, done, again.plus("{}", flags))
+            error.advice = Remedy(error.advice, how_to_continue())
             raise
+        except asyncio.CancelledError:
+            if not is_agreed:
+                raise
+            counter.end()
+            say(Remedy("Stopped.", how_to_continue()), err=True)
+            sys.exit(130)
         finally:
             counter.end()
     return work

@@ -61,7 +61,7 @@ async def of_moment(
     chains = chains_in(store_of(cluster.wanted, cluster.state), cluster.wanted.name, cluster.state)
     located = await locate(chains, moment)
     async with rebuilt(chains, located, ignore_hash=request.has("--ignore-hash")) as found:
-        terms = replace(terms_for(cluster.state, None), is_moment=True)
+        terms = replace(terms_for(cluster.state, None), moment=moment)
         yield RequestedSnapshot(
             SnapshotFile(found.path, found.name, terms, found.is_temporary),
             request if moment.time else request.at_revision(located.revision),

@@ -13,6 +13,7 @@ from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.users import AuthObservation, AuthSpec
 from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
@@ -101,7 +102,7 @@ class RestoreSource:
     auth_was_enabled: bool = False  # in the cluster that it replaces, if that is known
     old_logs: OldLogs | None = None  # of a recovery, until it starts the new cluster
     v2_keys: int = 0  # that its backup has beside it
-    is_moment: bool = False  # it was rebuilt from recorded changes, so `name` is that of no backup
+    moment: PastMoment | None = None  # it was rebuilt for this one, so `name` is that of no backup
 
     def differences_from(self, wanted: AuthSpec | None) -> AuthDifferences | None:
         """Except for passwords, of which a snapshot has only hashes."""

@@ -333,9 +333,7 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
             else f"The cluster continues with {source.name}. The present data is renamed, not deleted."
         )
         if inputs.observed.membership.quorum.answering:
-            place = (
-                ["--revision", source.revision] if source.is_moment else ["--backup", source.name]
-            )
+            place = ["--revision", source.revision] if source.moment else ["--backup", source.name]
             yield "If only some keys are missing, restore only these keys:\n      " + Command(
                 "kv undo PREFIX {} --only-missing", [str(each) for each in place]
             )

@@ -1,0 +1,171 @@
+"""The recorder keeps running while other commands change, break and restore the cluster."""
+
+from __future__ import annotations
+
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+import yaml
+
+from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import begun
+from lab.probes import until
+from tests.extent import only_long
+from tests.local.changing import KILLED, Cluster
+from tests.local.cloud_mocks import cloud_mock
+
+pytestmark = [pytest.mark.local, pytest.mark.timeout(1800)]
+PATIENCE = 180.0
+
+
+class Recording(Cluster):
+    def configure(self, **settings: object) -> None:
+        key = self.path / "key.txt"
+        if not key.exists():
+            key.write_text(new_identity())
+        usual = {"store": str(self.path / "first"), "encrypt-to": public_key_of(key.read_text())}
+        given = {name.replace("_", "-"): value for name, value in settings.items()}
+        before = self.file.read_text().partition("\nbackup:")[0]
+        self.file.write_text(f"{before}\n{yaml.dump({'backup': usual | {'stream': True} | given})}")
+
+    @property
+    def log(self) -> str:
+        return (self.path / "recorder.log").read_text()
+
+    @contextmanager
+    def recorder(self) -> Iterator[None]:
+        words = self.command("backup", "stream")
+        with (
+            (self.path / "recorder.log").open("w") as log,
+            subprocess.Popen(words, cwd=self.path, env=self.environment, stdout=log) as process,
+        ):
+            try:
+                until(lambda: "Recording from" in self.log, PATIENCE)
+                yield
+                assert process.poll() is None, self.log
+            finally:
+                process.send_signal(signal.SIGTERM)
+
+    def record(self, value: str) -> None:
+        self.run("kv", "put", "/a", value)
+        until(lambda: self.read("--at", "latest") == value, PATIENCE)
+
+    def read(self, *more: str) -> str:
+        return self.run("kv", "get", "/a", "--raw", *more, code=None).out
+
+    def periods(self) -> list[dict]:
+        listed = self.run("backup", "list", "-o", "json").document
+        assert not listed["stream_problems"]
+        return listed["periods"]
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Recording]:
+    here = Recording.at(tmp_path)
+    yield here
+    here.destroy()
+
+
+def test_an_interrupted_restore_keeps_its_moment_although_that_word_has_moved_on(
+    cluster: Recording,
+) -> None:
+    cluster.begin_with(1).configure()
+    words = ("restore", "--at", "latest", "--yes-i-mean", "dev")
+    with cluster.recorder():
+        cluster.record("wanted")
+    for step in range(3, 12):
+        assert cluster.run_and_kill(f"before:{2 * step}", *words).code == KILLED
+        if begun(StateFolder(cluster.state)):
+            break
+    shutil.rmtree(cluster.path / "first")
+    assert "Continuing the interrupted restore of dev at revision 3" in cluster.run(*words).err
+    assert cluster.read() == "wanted" and not (cluster.state / "restoring.db").exists()
+
+
+@only_long
+def test_it_records_through_a_rotation_auth_a_recovery_and_a_restore(cluster: Recording) -> None:
+    cluster.begin_with(3).configure()
+    with cluster.recorder():
+        cluster.record("first")
+        cluster.run("pki", "rotate-ca", "--yes", patience=PATIENCE)
+        cluster.record("rotated")
+        cluster.edit("\nbackup:", "\nauth: {enabled: true}\nbackup:")
+        cluster.run("apply", "--yes")
+        cluster.configure(encrypt_to=(key := public_key_of(new_identity())))
+        until(lambda: key in cluster.run("backup", "list", "-o", "json").out, PATIENCE)
+        cluster.record("with users")
+        (period,) = cluster.periods()
+        for name in ("etcd-1", "etcd-2"):
+            cluster.kill(name)
+            shutil.rmtree(cluster.state / "members" / name / "data")
+        cluster.run("recover", "quorum", "--yes", patience=PATIENCE)
+        cluster.record("recovered")
+        cluster.run("restore", "--revision", str(period["last"]), "--yes-i-mean", "dev")
+        assert cluster.read() == "with users"
+        cluster.record("restored")
+    assert [each["gap"] for each in cluster.periods()] == [None] * 3 and "GAP" not in cluster.log
+    assert cluster.read("--revision", "3") == "first"
+
+
+@only_long
+def test_a_survivor_that_lags_behind_the_recording_is_not_used_silently(cluster: Recording) -> None:
+    cluster.begin_with(3).configure()
+    cluster.kill("etcd-0")
+    with cluster.recorder():
+        cluster.record("only recorded")
+    for name in ("etcd-1", "etcd-2"):
+        cluster.kill(name)
+        shutil.rmtree(cluster.state / "members" / name / "data")
+    refused = cluster.run("recover", "quorum", "--yes", code=3).err
+    assert "were recorded" in refused and "etcdpilot restore --at latest" in refused
+    cluster.run("restore", "--at", "latest", "--yes-i-mean", "dev")
+    assert cluster.read() == "only recorded"
+
+
+@only_long
+def test_the_second_store_and_the_private_key_are_enough(cluster: Recording) -> None:
+    second = str(cluster.path / "second")
+    cluster.begin_with(1).configure(copy=second)
+    with cluster.recorder():
+        cluster.record("wanted")
+    signer = cluster.log.partition("signed-by: [")[2].partition("]")[0]
+    cluster.close()
+    for lost in (cluster.state, cluster.path / "first"):
+        shutil.rmtree(lost)
+    cluster.begin_with(1).configure(copy=second)
+    words = ("restore", "--at", "latest", "--yes-i-mean", "dev")
+    assert f"export ETCDPILOT_BACKUPS=file://{second}" in cluster.run(*words, code=2).err
+    cluster.environment["ETCDPILOT_BACKUPS"] = second
+    refused = cluster.run(*words, code=3).err
+    assert signer in refused and len(refused.splitlines()) < 12
+    cluster.configure(copy=second, signed_by=signer)
+    assert "--decrypt-with" in cluster.run(*words, code=3).err
+    words += ("--decrypt-with", "key.txt")
+    assert "--of-another-cluster" in cluster.run(*words, code=3).err
+    cluster.configure(copy=second, signed_by=signer, keep={"last": 1}, stream={"keep": "1s"})
+    cluster.run("backup", "save", "--scheduled")
+    assert "recorded changes need it" in cluster.run("backup", "prune", "--yes").out
+    cluster.run(*words, "--of-another-cluster")
+    assert cluster.read() == "wanted"
+
+
+@only_long
+def test_it_reads_new_credentials_of_its_store(cluster: Recording) -> None:
+    with cloud_mock("s3") as mock:
+        file = cluster.path / "credentials"
+        file.touch(0o600)
+        file.write_text(mock.credentials)
+        store = {"store": mock.url, "endpoint": mock.endpoint, "credentials_file": str(file)}
+        cluster.begin_with(1).configure(**store)
+        with cluster.recorder():
+            file.write_text(mock.credentials.replace("KEYOFTHEFILE", "RENEWED"))
+            until(lambda: "Continuing after" in cluster.log, PATIENCE)
+            mock.logins.clear()
+            cluster.record("renewed")
+            assert all("RENEWED" in each for each in mock.logins)
