@@ -30,6 +30,7 @@ def by_name(objects) -> dict[tuple[str, ...], dict]:
     ("options", "values"),
     [
         ((), ()),
+        (("--pull-secret", "login"), ("--set", "imagePullSecrets[0].name=login")),
         (("--watch", "ops"), ("--set", "watch={ops}")),
         (("--watch=b", "--watch=a", "--only=operator"), ("--set=watch={b,a},definition=false",)),
     ],

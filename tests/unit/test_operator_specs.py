@@ -97,6 +97,9 @@ def test_a_misspelt_key_is_named_with_the_right_one():
         ({"backup": {"store": "s3://bucket"}}, "backup.secret"),
         ({"backup": STORE | {"endpoint": "http://localhost:9000"}}, "backup.endpoint"),
         ({"backup": STORE | {"endpoint": "http://[::1]:9000"}}, "backup.endpoint"),
+        ({"backup": STORE | {"copy": "/srv/backups"}}, "backup.copy"),
+        ({"backup": STORE | {"copy": STORE | {"store": "/srv"}}}, "backup.copy.store"),
+        ({"backup": STORE | {"copy": {"store": "s3://other"}}}, "backup.copy.secret"),
         ({"members": 1000}, "members"),
     ],
 )

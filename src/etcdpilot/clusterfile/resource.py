@@ -46,7 +46,8 @@ ALLOWED = keys(
     ),
     backup=keys(
         "store endpoint region secret schedule keep stream recovery-key encrypt-to local-key "
-        "signed-by"
+        "signed-by",
+        copy=keys("store endpoint region secret"),
     ),
     upkeep=keys("automatic windows changes-per-day repair-after"),
     auth=keys("enabled roles", users=keys("name roles login")),
@@ -125,18 +126,20 @@ def other_problems(spec: Mapping[str, Any]) -> Iterator[tuple[Path, str]]:
     if section(spec, "hosts").get("kind", "kubernetes") != "kubernetes":
         yield ("hosts", "kind"), "can only be kubernetes; remove it"
     if spec.get("backup") is not None:
-        yield from backup_problems(section(spec, "backup"))
+        yield from store_problems(section(spec, "backup"), ("backup",))
+    if isinstance(copy := section(spec, "backup").get("copy"), dict):
+        yield from store_problems(copy, ("backup", "copy"))
 
 
-def backup_problems(backup: Mapping[str, Any]) -> Iterator[tuple[Path, str]]:
+def store_problems(backup: Mapping[str, Any], path: Path) -> Iterator[tuple[Path, str]]:
     """Without a Secret, the library would look for the credentials of the operator's pod."""
     store = str(backup.get("store", ""))
     if not store.startswith("s3://") or "?" in store:
-        yield ("backup", "store"), "must be s3://bucket/prefix; the operator keeps no files"
+        yield (*path, "store"), "must be s3://bucket/prefix; the operator keeps no files"
     if not backup.get("secret"):
-        yield ("backup", "secret"), "is missing; name the Secret with the credentials of the store"
+        yield (*path, "secret"), "is missing; name the Secret with the credentials of the store"
     if is_on_own_machine(str(backup.get("endpoint") or "")):
-        yield ("backup", "endpoint"), "must not be a loopback or link-local address"
+        yield (*path, "endpoint"), "must not be a loopback or link-local address"
 
 
 def is_on_own_machine(url: str) -> bool:

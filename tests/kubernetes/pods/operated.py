@@ -78,7 +78,7 @@ class Operated:
 
     def run(self, *words: str, code: int | None = 0) -> str:
         """A command of etcdpilot on the laptop, which has no cluster file."""
-        done = self.namespace.laptop.run("-f", self.file, *words, code=code)
+        done = self.namespace.laptop.run("-f", self.file, *words, code=code, timeout=PATIENCE)
         return done.stdout + done.stderr
 
     @property

@@ -3,11 +3,13 @@ of a cluster in another namespace. The tests share that cluster, and follow each
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 
 import pytest
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
+from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from lab.kubernetes.playground import Playground
 from tests.extent import only_long
 from tests.kubernetes.pods.operated import OPERATOR, Operated, backup_section
@@ -29,7 +31,11 @@ def demo(kubernetes, tmp_path_factory) -> Iterator[Operated]:
         cluster.define()
         namespace.shell(f"{manifests} | kubectl apply -f -")
         try:
-            backup |= {"stream": True, "encrypt-to": [public_key_of(new_identity())]}
+            (namespace.laptop.folder / "key.txt").write_text(key := new_identity())
+            (namespace.laptop.folder / "key.txt").chmod(0o600)
+            public = public_key_of(key)
+            backup["copy"] = backup | {"store": "s3://backups/copy"}
+            backup |= {"stream": True, "encrypt-to": [public], "recovery-key": public}
             cluster.create(etcd={"version": kubernetes.release("3.5")}, backup=backup)
             yield cluster
         finally:
@@ -45,8 +51,8 @@ def put_and_wait_for_recorder(demo: Operated, key: str, value: str) -> int:
     return int(laptop.json_output("-f", demo.file, "kv", "get", key)["kvs"][0]["mod_revision"])
 
 
-def periods(demo: Operated) -> list[dict[str, object]]:
-    return demo.namespace.laptop.json_output("-f", demo.file, "backup", "list")["periods"]
+def periods(demo: Operated, *options: str) -> list[dict[str, object]]:
+    return demo.namespace.laptop.json_output("-f", demo.file, "backup", "list", *options)["periods"]
 
 
 def test_the_recording_has_no_gap_after_an_upgrade_and_a_new_operator(demo: Operated):
@@ -59,11 +65,17 @@ def test_the_recording_has_no_gap_after_an_upgrade_and_a_new_operator(demo: Oper
         put_and_wait_for_recorder(demo, "color", "blue")
     assert {each["version"] for each in demo.status["members"]} == {playground.release("3.6")}
     assert [each["gap"] for each in periods(demo)] == [None]
+    last = periods(demo)[-1]["last"]
+    demo.wait(
+        "the copy",
+        lambda: any(each["last"] >= last for each in periods(demo, "--from", "s3://backups/copy")),
+    )
 
 
 def test_the_recorder_follows_a_rotation_of_the_cas(demo: Operated):
     demo.wait_until_healthy()
     demo.run("pki", "rotate-ca", "--yes")
+    shutil.rmtree(demo.namespace.laptop.folder / "keys", ignore_errors=True)  # the writer's
     put_and_wait_for_recorder(demo, "color", "yellow")
     assert [each["gap"] for each in periods(demo)] == [None]
 
@@ -96,3 +108,45 @@ def test_the_recorder_ends_with_its_key_in_the_spec(demo: Operated):
     with demo.writer():
         demo.run("backup", "save")
     assert newest() == last
+
+
+def test_a_request_that_fails_is_not_tried_in_every_round(demo: Operated):
+    demo.annotate("request", "restore no-such-backup")
+    setback = demo.wait("the failure", lambda: demo.status.get("requestSetback"))
+    assert setback["failures"] == 1 and "no-such-backup" in setback["what"]
+    demo.annotate("request", None)
+    demo.wait_until_healthy()
+    assert "requestSetback" not in demo.status
+
+
+def test_a_deleted_state_is_named_and_the_advice_brings_it_back(demo: Operated):
+    pods = demo.parts("pods")
+    demo.run("backup", "save")
+    demo.namespace.kubectl("delete", "secret", "demo-state")
+    demo.change(upkeep={"changes-per-day": 7})
+    demo.wait("the verdict", lambda: demo.status.get("phase") == "StateLost")
+    assert demo.condition("Available")["status"] == "Unknown"
+    advice = next(x for x in demo.condition("Degraded")["message"].splitlines() if "take-over" in x)
+    demo.namespace.shell(advice.replace("FILE", "key.txt"))
+    demo.wait_until_healthy()
+    assert demo.parts("pods") == pods
+
+
+def test_the_steps_of_the_guide_bring_back_the_data_of_a_lost_namespace(demo: Operated):
+    laptop = demo.namespace.laptop
+    demo.run("kv", "put", "color", "gold")
+    demo.run("backup", "save")
+    name = max(x["name"] for x in laptop.json_output("-f", demo.file, "backup", "list")["backups"])
+    spec = demo.resource["spec"]
+    demo.kubectl("delete")
+    kinds = "statefulsets,pods,pvc,secrets,configmaps,services,pdb,leases"
+    demo.namespace.kubectl("delete", kinds, "-l", f"{CLUSTER_LABEL}=demo")
+    demo.create(**spec)
+    assert "color" not in demo.run("kv", "ls")
+    options = ("--of-another-cluster", "--decrypt-with", "key.txt", "--without-signature")
+    demo.annotate("paused", "true")
+    demo.wait("the pause", lambda: demo.status.get("phase") == "Paused")
+    demo.run("restore", name, *options, "--yes-i-mean", "demo")
+    demo.annotate("paused", None)
+    demo.wait_until_healthy()
+    assert "gold" in demo.run("kv", "get", "color")

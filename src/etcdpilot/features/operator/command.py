@@ -27,6 +27,7 @@ class Matching(click.ParamType):  # type: ignore[type-arg]
 
 
 NAMESPACE = Matching("namespace", r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?", "the name of a namespace")
+SECRET = Matching("secret", r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?", "the name of a Secret")
 IMAGE = Matching(
     "image", r"\w[\w./:@-]{0,500}", "the name of an image, such as example.com/etcdpilot:1"
 )
@@ -53,12 +54,23 @@ def operator() -> None:
 )
 @WATCH
 @click.option(
+    "--pull-secret",
+    "pull_secrets",
+    multiple=True,
+    type=SECRET,
+    help="Secret in that namespace with the login for the registry. Can be repeated.",
+)
+@click.option(
     "--only",
     type=click.Choice(["definition", "operator"]),
     help="Only the definition of EtcdCluster, which needs an administrator, or only the rest.",
 )
 def manifests(
-    image: str | None, namespace: str | None, watched: tuple[str, ...], only: str | None
+    image: str | None,
+    namespace: str | None,
+    watched: tuple[str, ...],
+    pull_secrets: tuple[str, ...],
+    only: str | None,
 ) -> None:
     """Print the objects that install the operator."""
     import yaml
@@ -75,7 +87,9 @@ def manifests(
         if image is None:
             raise click.UsageError("The image of etcdpilot is missing. Name it: --image IMAGE")
         objects += [] if namespace else [own_namespace()]
-        objects += operator_objects(image, namespace or USUAL_NAMESPACE, distinct(watched))
+        objects += operator_objects(
+            image, namespace or USUAL_NAMESPACE, distinct(watched), pull_secrets
+        )
     click.echo(yaml.safe_dump_all(objects, sort_keys=False, width=120), nl=False)
 
 

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 LONGEST = 2000  # characters of a message
 MOST_PROBLEMS = 10
+STATE_LOST = "StateLost"
 Document = dict[str, Any]
 
 
@@ -61,6 +62,32 @@ class StatusProblem:
 
     def message(self, name: ResourceName) -> str:
         return for_reader(Remedy(self.what, self.why, self.remedy), name)
+
+
+def destroyed(name: ResourceName) -> StatusProblem:
+    return StatusProblem(
+        "Destroyed",
+        f"{name.name} was destroyed.",
+        "The operator does not build it again, and has deleted no volume.",
+        Remedy(
+            "To build a new cluster, create the resource again, after you have deleted it:",
+            name.kubectl("delete"),
+        ),
+    )
+
+
+def state_lost(name: ResourceName) -> StatusProblem:
+    return StatusProblem(
+        STATE_LOST,
+        f"The Secret {name.name}-state is gone.",
+        "The members are left as they are. Without their keys, nothing is backed up or renewed.",
+        Remedy(
+            "If the spec has a `backup.recovery-key`, take the state from the store:",
+            Command("state take-over --decrypt-with FILE"),
+            "Or bring back an export:",
+            Command("state import FILE"),
+        ),
+    )
 
 
 def for_reader(advice: Advice, name: ResourceName) -> str:

@@ -12,7 +12,6 @@ NAME = "etcdpilot-operator"
 USUAL_NAMESPACE = "etcdpilot"
 METRICS_PORT = 8080
 FOLDER = "/work"
-USER = 65532
 LABELS = {"app.kubernetes.io/name": NAME}
 
 # In the namespaces of the clusters. The operator may write the status of a resource, and nothing
@@ -48,13 +47,15 @@ def own_namespace() -> KubeObject:
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": about}
 
 
-def operator_objects(image: str, namespace: str, watched: tuple[str, ...]) -> Iterator[KubeObject]:
+def operator_objects(
+    image: str, namespace: str, watched: tuple[str, ...], pull_secrets: tuple[str, ...]
+) -> Iterator[KubeObject]:
     """Without `watched` namespaces, it works in all."""
     yield {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata(NAME, namespace)}
     yield from permissions(f"{NAME}-election", namespace, ELECTION, namespace)
     for place in watched or ("",):
         yield from permissions(NAME, place, RULES, namespace)
-    yield deployment(image, namespace, watched)
+    yield deployment(image, namespace, watched, pull_secrets)
 
 
 def metadata(name: str, namespace: str) -> KubeObject:
@@ -84,7 +85,9 @@ def permissions(
     }
 
 
-def deployment(image: str, namespace: str, watched: tuple[str, ...]) -> KubeObject:
+def deployment(
+    image: str, namespace: str, watched: tuple[str, ...], pull_secrets: tuple[str, ...]
+) -> KubeObject:
     container = {
         "name": "operator",
         "image": image,
@@ -113,12 +116,9 @@ def deployment(image: str, namespace: str, watched: tuple[str, ...]) -> KubeObje
     pod = {
         "serviceAccountName": NAME,
         "enableServiceLinks": False,
-        "securityContext": {
-            "runAsNonRoot": True,
-            "runAsUser": USER,
-            "runAsGroup": USER,
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        **({"imagePullSecrets": [{"name": each} for each in pull_secrets]} if pull_secrets else {}),
+        # The image names the user, and OpenShift chooses another.
+        "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
         "containers": [container],
         "volumes": [{"name": "work", "emptyDir": {}}],
     }

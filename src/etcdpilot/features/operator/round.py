@@ -27,9 +27,11 @@ from etcdpilot.features.operator.reporting import ResourceReport, StatusDialog
 from etcdpilot.features.operator.requests import DESTROY
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.kube import opening as kube_opening
+from etcdpilot.kube.interface import STATEFUL_SET
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
+from etcdpilot.model.spec.pods import CLUSTER_LABEL
 from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST, ResourceName
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.state.directory import StateFolder
@@ -77,7 +79,8 @@ def run_round(order: RoundOrder) -> RoundResult:
 
 
 def leave_alone(report: ResourceReport, phase: str, problem: StatusProblem) -> RoundResult:
-    """Nothing is known about the members, and only a change of the resource helps."""
+    """Nothing is known about the members. A state that comes back wakes no round, so that is looked
+    for."""
     unseen = "The operator does not look at the members."
     publish(
         report,
@@ -88,7 +91,7 @@ def leave_alone(report: ResourceReport, phase: str, problem: StatusProblem) -> R
         ),
         ResourceCondition("Progressing", False, problem.reason),
     )
-    return RoundResult(settled=True, changed=True)
+    return RoundResult(settled=phase != conditions.STATE_LOST, changed=True)
 
 
 def publish(
@@ -140,7 +143,7 @@ class Round:
             await self.follow_request()
         self.failed_request = self.report.annotation(REQUEST) if self.problems else ""
         if gone := self.why_gone():
-            return leave_alone(self.report, "Destroyed", gone)
+            return leave_alone(self.report, gone.reason, gone)
         with self.noting("ChangeFailed"):
             await self.match_spec()
         if self.changed or self.problems:
@@ -182,7 +185,26 @@ class Round:
         if approval and approval.is_open and approval.asked not in ("", asked):
             approving.record(report, approval := None)
         if asked and "finishedRequest" not in report.status:
+            await self.plan_request(asked)
+        else:
+            report.write({"requestSetback": None})
+
+    async def plan_request(self, asked: str) -> None:
+        report = self.report
+        is_repeated = report.status.get("failedRequest") == asked and not self.is_new
+        setback = Setback.read(report.status.get("requestSetback")) if is_repeated else None
+        if setback is not None and datetime.now(UTC) < setback.until:
+            self.problems.append(setback.problem("RequestFailed"))
+            return
+        try:
             await self.keep_proposed(Approval(asked, asked))
+        except (Busy, StalePlanError):
+            raise
+        except EtcdpilotError as error:
+            setback = Setback.after(setback, error, report.name, datetime.now(UTC))
+            report.write({"requestSetback": setback.document})
+            raise
+        report.write({"requestSetback": None})
 
     def cannot_go_back(self) -> bool:
         return begun(self.state) is not None or self.state.is_being_destroyed
@@ -210,15 +232,9 @@ class Round:
         is_destroyed = approval is not None and approval.request.startswith(DESTROY)
         if not (self.report.status.get("clusterID") or is_destroyed):
             return None
-        return StatusProblem(
-            "Destroyed",
-            f"{name.name} was destroyed, or the Secret with its state was deleted.",
-            "The operator does not build it again. Its volumes are kept.",
-            Remedy(
-                "To build a new cluster, create the resource again, after you have deleted it:",
-                name.kubectl("delete"),
-            ),
-        )
+        api, own = self.report.api, f"{CLUSTER_LABEL}={name.name}"
+        has_members = api.blocking(api.list(STATEFUL_SET, name.namespace, labels=own))
+        return conditions.state_lost(name) if has_members else conditions.destroyed(name)
 
     async def match_spec(self) -> None:
         """Most rounds only look, and leave the lock to the command line."""
@@ -239,7 +255,7 @@ class Round:
             report.write({"setback": None})
         setback = Setback.read(report.status.get("setback"))
         if setback is not None and now < setback.until:
-            self.problems.append(setback.problem)
+            self.problems.append(setback.problem("ChangeFailed"))
             return
         self.changed = True
         dialog = StatusDialog(report, cluster.state)

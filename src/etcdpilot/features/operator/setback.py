@@ -1,7 +1,7 @@
-"""A change that has failed in one of its steps, as the status records it. No I/O.
+"""A change or a request that has failed, as the status records it. No I/O.
 
-Another try may stop a member again, as for an option with which etcd does not start. So the tries
-become rare, while the rounds go on with everything else.
+Another try may stop a member again, as for an option with which etcd does not start, or fetch a
+whole backup again. So the tries become rare, while the rounds go on with everything else.
 """
 
 from __future__ import annotations
@@ -47,7 +47,6 @@ class Setback:
     def document(self) -> Any:
         return encode(self, tagged=False)
 
-    @property
-    def problem(self) -> StatusProblem:
+    def problem(self, reason: str) -> StatusProblem:
         why = f"{self.why}\nThe operator tries again after {timestamp(self.until)}.".strip()
-        return StatusProblem("ChangeFailed", self.what, why, self.remedy)
+        return StatusProblem(reason, self.what, why, self.remedy)
