@@ -31,7 +31,7 @@ def keep_in_secret(wanted: ClusterSpec, root: Path) -> None:
     from etcdpilot.rendering.pods import labels_of, pods_of
     from etcdpilot.state.lease import ClusterLease
     from etcdpilot.state.named_object import NamedObject
-    from etcdpilot.state.records import OPERATOR_CERTIFICATE
+    from etcdpilot.state.records import CLIENT_CA, OPERATOR
     from etcdpilot.state.secret_store import RecordSecret
 
     require_no_records(wanted, root)
@@ -41,7 +41,8 @@ def keep_in_secret(wanted: ClusterSpec, root: Path) -> None:
         for kind, name in ((SECRET, f"{wanted.name}-state"), (LEASE, f"{wanted.name}-lock"))
     )
     # Certificates of others are checked as files, wherever they come from.
-    copied = (f"{IMPORTED}/", OPERATOR_CERTIFICATE.name) if wanted.tls.issuer.provided_files else ()
+    checked = (f"{IMPORTED}/", *(each.name for each in (*OPERATOR, CLIENT_CA)))
+    copied = checked if wanted.tls.issuer.provided_files else ()
     before = store_at(root)
     if isinstance(before, RecordSecret) and (before.secret, before.copied) == (secret, copied):
         before.forget()  # it may hold the lock

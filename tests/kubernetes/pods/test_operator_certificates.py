@@ -16,7 +16,7 @@ SECRETS = {"server": "demo-{name}-server", "peer": "demo-{name}-peer", "operator
 
 
 def issue(demo: Operated, ca: OutsideCa, secret: str, name: str, hosts: tuple[str, ...]) -> str:
-    certificate = ca.pair(name, hosts)
+    certificate = ca.pair(secret, hosts, common_name=name)
     files = {
         "tls.crt": certificate,
         "tls.key": certificate.with_suffix(".key"),
