@@ -33,8 +33,8 @@ def test_a_new_machine_renews_certificates_and_adds_a_member_and_the_old_one_is_
     old.lab.hosts[0].reboot()  # the note must survive this, so it is not in /run
     assert "any more" in old.run("restart", "--yes", code=3).stderr
 
-    notes = "ls /var/lib/etcdpilot | grep controller || :"
+    notes = "ls /var/lib/etcdpilot | grep ^prod | xargs"
     hosts = old.lab.hosts[:2]
-    assert {host.output_of(notes) for host in hosts} == {"prod.controller"}
+    assert {host.output_of(notes) for host in hosts} == {"prod.controller prod.generation"}
     new.run("destroy", "--yes-i-mean", "prod")
     assert {host.output_of(notes) for host in hosts} == {""}

@@ -25,6 +25,9 @@ def asked():
         "--shrink", type=int, default=5, metavar="N", help="shrink and print N kinds of failure"
     )
     parser.add_argument("--pods", action="store_true", help="all clusters run in Kubernetes")
+    parser.add_argument(
+        "--second-machine", action="store_true", help="in all sequences, not a third"
+    )
     return parser.parse_args()
 
 
@@ -70,7 +73,7 @@ def print_counts(counts):
 
 def command(options):
     """Returns the exit code."""
-    draw = partial(drawing.draw, only_pods=options.pods)
+    draw = partial(drawing.draw, only_pods=options.pods, second=options.second_machine)
     if options.runs == 1:
         text, ending = shrunk_story(draw, options.seed)
         print(text)

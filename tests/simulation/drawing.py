@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 from tests.simulation import in_pods
 from tests.simulation.commands import CHANGING, LOOKING, OF_EXTERNAL_CLUSTERS
+from tests.simulation.second_machine import COPIES
 from tests.simulation.variants import Variant, draw_variant, perhaps_in_pods
 
 # Each is followed by `apply`.
@@ -59,6 +60,7 @@ class Action:
     killed_at: int = 0
     then: str = ""
     meanwhile: tuple[str, int] | None = None  # a fault, and the step after which it happens
+    outdated: str = ""  # it is typed on a second machine, on which this is outdated
 
 
 @dataclass(frozen=True)
@@ -68,7 +70,7 @@ class Sequence:
     hosts_return: bool = True  # at the end; otherwise lost ones are gone for good
 
 
-def draw(seed, *, only_pods=False):
+def draw(seed, *, only_pods=False, second=False):
     chance = random.Random(seed)
     variant = perhaps_in_pods(draw_variant(chance), seed)
     if only_pods:
@@ -97,7 +99,26 @@ def draw(seed, *, only_pods=False):
         actions.append(draw_command(name, chance))
     if variant.origin == "adopted" and not variant.auth:
         actions[:0] = before_adoption(random.Random(-seed - 1))
+    if variant.origin != "external":
+        actions = with_second_machine(actions, weights, random.Random(f"second {seed}"), second)
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
+
+
+def with_second_machine(actions, weights, chance, always):
+    """In a third of the sequences. It has its copies from the beginning, or from a later `copy`."""
+    first = next(place for place, each in enumerate(actions) if each.name in weights)
+    if chance.random() > 1 / 3 and not always:
+        return actions
+    weights = {name: each for name, each in weights.items() if not name.startswith("state ")}
+    weights |= {"apply": 25, "upkeep run": 6, "status": 2, "doctor": 2}
+    actions = list(actions)
+    for _ in range(chance.randint(1, 2)):
+        command = draw_command(weighted(chance, weights), chance)
+        command = replace(command, outdated=chance.choice(COPIES), meanwhile=None)
+        actions.insert(chance.randint(first + 1, len(actions)), command)
+    if chance.random() < 0.4:
+        actions.insert(chance.randint(first + 1, len(actions) - 1), Action("copy"))
+    return actions
 
 
 def before_adoption(chance):

@@ -90,21 +90,4 @@ QUESTIONS = (
 )
 
 # Dead ends that are known defects. Whoever repairs one deletes it here.
-EXCLUSIONS = (
-    Ending(
-        "outdated-state",
-        "A copy of the state directory from before a restore, a recovery or a CA rotation is not "
-        "recognized as outdated.",
-        lambda user, _: "state lost" in user.notes and printed(user, "another state directory"),
-    ),
-    Ending(
-        "passwords-without-state",
-        "An empty state directory is filled from the hosts of an adopted cluster, although only "
-        "the lost one has the passwords.",
-        lambda user, _: (
-            "state lost" in user.notes
-            and user.site.variant.origin == "adopted"
-            and printed(user, "user name is empty")
-        ),
-    ),
-)
+EXCLUSIONS = ()

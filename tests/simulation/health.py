@@ -54,7 +54,8 @@ def differences(user, document, store, group):
         yield "auth is not as in the cluster file"
     elif "auth" in document and store.has_auth:
         password = user.site.password_of("web")
-        if store.users.get("web", [None])[0] != password:
+        is_kept = "state lost" in user.notes and not password and "web" in store.users
+        if store.users.get("web", [None])[0] != password and not is_kept:
             yield "a user has another password than its file"
     if "consumers" in document:
         if why := why_not_served(user.site.stage.network, user.world.machines[PATRONI_HOST]):

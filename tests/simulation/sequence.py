@@ -2,9 +2,10 @@
 
 import re
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 
-from tests.simulation import actions, advice
+from tests.simulation import actions, advice, second_machine
 from tests.simulation.adopting import adopt_broken
 from tests.simulation.commands import CHANGING, LOOKING
 from tests.simulation.drawing import simpler
@@ -41,6 +42,8 @@ def live(site, sequence):
     site.begin(sequence.variant, 1)
     user, ending, problem = User(site), HEALTHY, ""
     try:
+        if any(each.outdated for each in sequence.actions):
+            user.second = second_machine.clone_of(user)
         for action in sequence.actions:
             act(user, action)
         settle(user, hosts_return=sequence.hosts_return)
@@ -53,6 +56,15 @@ def live(site, sequence):
 
 
 def act(user, action):
+    if action.name == "copy":
+        user.say("copies the cluster file and the state to a second machine")
+        user.second = second_machine.clone_of(user)
+        return
+    if action.outdated:
+        if not user.world.promises.is_destroyed:  # nothing is left that could record it
+            there = partial(act, user, replace(action, outdated="", then=""))
+            second_machine.act_there(user, action.outdated, there, catches_up=bool(action.then))
+        return
     if action.name == "adopt":
         is_adopted = user.site.variant.origin == "adopted"  # a simpler sequence may not be
         if is_adopted and (result := adopt_broken(user, action.pick)) and action.then:
@@ -151,7 +163,7 @@ def progress(user):
             (each.pid, each.store.is_full, *each.store.members.values()) for each in world.processes
         ),
         tuple(
-            (*each.data, *(file.content for file in each.files.values()))
+            (*each.data, *(x.content for at, x in each.files.items() if ".generation" not in at))
             for each in world.machines.values()
         ),
     )

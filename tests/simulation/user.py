@@ -34,6 +34,7 @@ class User:
         self.results = []
         self.counts = Counter()
         self.notes = set()  # for `endings.py`: what has happened that a known defect needs
+        self.second = None  # the copies that a second machine has
         self.export = None  # the file of the last `state export`
         self.unfinished = []  # a command that has asked the user to start etcd, and to repeat it
         self.chosen_hosts = {}  # by suggestion: a repeated one gets the same host

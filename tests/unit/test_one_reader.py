@@ -42,6 +42,7 @@ NOT_OF_USERS = (
     "observing/consumers.py",
     "observing/recorded_state.py",
     "observing/sockets.py",
+    "state/generations.py",
     "state/lease.py",
     "state/runs.py",
     "state/store.py",

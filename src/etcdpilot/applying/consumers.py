@@ -13,7 +13,7 @@ from etcdpilot.applying.consumer_checks import AGAIN_SECONDS, until_it_works
 from etcdpilot.applying.failover import pause
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import HostFailed, StalePlanError
+from etcdpilot.model.errors import HostFailed, SpecError, StalePlanError
 from etcdpilot.model.spec.consumers import (
     RELOAD_NEEDED,
     RESTART_NEEDED,
@@ -37,7 +37,7 @@ from etcdpilot.rendering.patroni_commands import may_restart_command, restart_co
 from etcdpilot.state.clients import forget_clients
 from etcdpilot.state.records import ISSUED
 from etcdpilot.state.rotation import all_authorities
-from etcdpilot.state.users import provide_password
+from etcdpilot.state.users import password_of
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
@@ -183,7 +183,12 @@ def access_in(step: UpdateConsumer, consumer: ConsumerSpec, context: StepContext
     access = replace(ConsumerAccess(step.urls, *step.paths), server_name=step.server_name)
     if user is None:
         return access
-    return replace(access, user=user.name, password=provide_password(context.state, user))
+    if (password := password_of(context.state, user)) is None:
+        raise SpecError(
+            f"This machine does not have the password of {user.name}, which a consumer needs.",
+            remedy=Remedy("To see how to get one:", Command("plan")),
+        )
+    return replace(access, user=user.name, password=password)
 
 
 def changed_settings(

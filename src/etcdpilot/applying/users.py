@@ -37,6 +37,7 @@ from etcdpilot.state.users import (
     keep_root_password,
     note_checked,
     note_login,
+    password_of,
     provide_password,
     root_passwords,
 )
@@ -231,7 +232,7 @@ async def replace_passwords(context: StepContext) -> None:
     `require_access`."""
     there = await auth_of(context).users()
     for user in users_with_certificates(context):
-        if user.name in there:
+        if user.name in there and password_of(context.state, user) is not None:
             await set_login(user, context, new=False)
 
 

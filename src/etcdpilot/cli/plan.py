@@ -17,6 +17,7 @@ from etcdpilot.console.invocation import (
     shared,
     wants_details,
 )
+from etcdpilot.console.options import ALLOW_REVERT, waived
 
 
 @click.command()
@@ -27,14 +28,15 @@ from etcdpilot.console.invocation import (
     metavar="FILE",
     help="Write the plan to FILE. `apply FILE` carries out exactly this plan.",
 )
-def plan(call: Invocation, exit_code: bool, out: str | None) -> None:
+@ALLOW_REVERT
+def plan(call: Invocation, exit_code: bool, out: str | None, revert: bool) -> None:
     """Show each step of `apply`, and the new quorum if a step changes it. Changes nothing on the
     hosts."""
     from etcdpilot.workflows.plan_files import digests_of_files, make_plan, save_plan
 
     chosen = call.select_cluster()
     files = digests_of_files(chosen.file, chosen.wanted) if out is not None else {}
-    found = asyncio.run(make_plan(chosen, is_saved=out is not None))
+    found = asyncio.run(make_plan(chosen, is_saved=out is not None, waived=waived(revert=revert)))
     if out is not None:
         save_plan(Path(out), found, files)
     click.echo(

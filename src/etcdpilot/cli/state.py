@@ -101,28 +101,39 @@ def new_key(target: str | None) -> None:
 @click.option(
     "--key", "--decrypt-with", metavar="FILE", default=None, help="The private recovery key."
 )
-def take_over(call: Invocation, url: str | None, key: str | None) -> None:
+@click.option(
+    "--this-copy",
+    is_flag=True,
+    help="Use the state that this machine has, although it is outdated, and not that of a backup.",
+)
+def take_over(call: Invocation, url: str | None, key: str | None, this_copy: bool) -> None:
     """Manage the cluster from this machine, because the old machine is lost.
 
     Needs the cluster file, the backup store, and the recovery key or its passphrase. Gets the state
-    directory, with the CA keys, from the newest backup. If the old machine returns, the hosts
-    refuse its changes.
+    directory, with the CA keys, from the newest backup. What has changed since is read from the
+    hosts. If the old machine returns, the hosts refuse its changes.
     """
     from etcdpilot.workflows import take_over as workflow
     from etcdpilot.workflows.state_copies import recovery_secret
 
-    where = find_where(call.file, call.state, url, needs_hosts=True)
-    chosen = where.chosen
-    secret = partial(recovery_secret, key=key, passphrase=passphrase)
-    name = asyncio.run(workflow.take_over(chosen.wanted, chosen.state, where.store, secret))
-    if chosen.places.is_shared:
-        told = f"The state from {clean(name)} is in {chosen.places.whole} now. To see it:"
+    if this_copy and (url or key):
+        raise click.UsageError("--this-copy uses no backup, so it needs neither a store nor a key.")
+    if this_copy:
+        chosen, source = call.select_cluster(), "that it had"
+        workflow.require_own_copy(chosen)
+    else:
+        where = find_where(call.file, call.state, url, needs_hosts=True)
+        chosen, secret = where.chosen, partial(recovery_secret, key=key, passphrase=passphrase)
+        name = asyncio.run(workflow.fetch_state(chosen.wanted, chosen.state, where.store, secret))
+        source = f"from {clean(name)}"
+    if chosen.wanted.pods is not None:
+        told = f"The state {source} is in {chosen.places.whole} now. To see it:"
         say(Remedy(told, Command("status")))
         return
-    click.echo(f"This machine manages {chosen.wanted.name} now, with the state from {clean(name)}.")
-    asyncio.run(workflow.claim_hosts(chosen.wanted, chosen.state, where.store, name))
+    asyncio.run(workflow.claim(chosen.wanted, chosen.state, say))
     say(
         Remedy(
+            f"This machine manages {chosen.wanted.name} now, with the state {source}.",
             "The hosts now refuse changes from the previous machine. Check the cluster, and set up its maintenance "
             "here:",
             Command("status"),

@@ -44,6 +44,8 @@ def members_text(status: Status) -> str:
         return marked(
             False, Remedy(f"{clean(status.name)} does not exist. To build it:", Command("apply"))
         )
+    if status.is_misled:
+        return marked(False, f"{clean(status.name)} cannot be checked from this machine.")
     rows = [member_cells(row) for row in status.members]
     head = ("member", "state", "version", "db size", "cert ends", "client URL")
     lines = [summary(status, is_bad=status.is_bad), "", columns(head, rows)]

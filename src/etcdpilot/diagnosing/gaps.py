@@ -17,6 +17,9 @@ from etcdpilot.model.sentences import listed
 
 def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     answering = [member for member in evidence.members if member.answers]
+    if evidence.desired and evidence.desired.outdated and evidence.desired.outdated.misleads:
+        yield "the members, their hosts and their certificates: this machine is outdated"
+        return
     if isinstance(evidence.entries, Unknown) and answering:
         yield f"the member list: {evidence.entries.why}"
     if isinstance(evidence.alarms, Unknown) and answering:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 
 from etcdpilot.diagnosing import (
     access,
@@ -24,9 +25,10 @@ from etcdpilot.diagnosing import (
     versions,
 )
 from etcdpilot.diagnosing.causes import with_causes_first
-from etcdpilot.diagnosing.cluster_state import with_workable_advice
-from etcdpilot.model.findings import Finding
+from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
+from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.state.generations import Outdatedness
 
 Rule = Callable[[ClusterEvidence], Iterator[Finding]]
 
@@ -56,14 +58,30 @@ RULES: tuple[Rule, ...] = (
     *versions.RULES,
     *access.RULES,
 )
+# These judge only what members have answered, not who is missing.
+OF_ANSWERS: tuple[Rule, ...] = (data.corrupt, data.no_space, data.nearly_full, *speed.RULES)
 
 
 def found_by(rules: tuple[Rule, ...], evidence: ClusterEvidence) -> list[Finding]:
     return [finding for rule in rules for finding in rule(evidence)]
 
 
+def on_outdated_machine(evidence: ClusterEvidence, outdated: Outdatedness) -> tuple[Finding, ...]:
+    """That comes first, because every remedy is refused until then. The cluster is not compared
+    with the outdated file and records."""
+    first = Finding(
+        "TOOL-005", Severity.ERROR, CLUSTER, outdated.what, outdated.why, outdated.remedy
+    )
+    if not outdated.misleads:
+        return (first, *diagnose(replace(evidence, desired=None)))
+    found = found_by(OF_ANSWERS, replace(evidence, desired=None, hosts=()))
+    return (first, *sorted(found, key=lambda finding: finding.severity.rank))
+
+
 def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     """Everything that is wrong, the worst first."""
+    if evidence.desired and evidence.desired.outdated:
+        return on_outdated_machine(evidence, evidence.desired.outdated)
     if evidence.desired and evidence.desired.being_destroyed:
         found = found_by((desired.refused,), evidence)
     elif evidence.desired and evidence.desired.restoring and evidence.desired.lost:

@@ -108,6 +108,10 @@ class NotInCharge(Refused):
     """Another machine has taken over the management of the cluster."""
 
 
+class Outdated(Refused):
+    """The state or the cluster file of this machine is older than the last change."""
+
+
 class StalePlanError(EtcdpilotError):
     """The cluster has changed since the plan was made. Running the command again makes a new
     plan."""

@@ -22,7 +22,7 @@ from etcdpilot.model.spec.users import (
 from etcdpilot.observing.members import DECIDING_SECONDS, cause_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import LOGINS
-from etcdpilot.state.users import digest_of, password_of
+from etcdpilot.state.users import NO_PASSWORD, digest_of, password_of
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.auth import Auth
@@ -51,6 +51,12 @@ async def look_at_users(
     expected = (operator_user(wanted.encrypted), *auth.users)
     recorded = state.read(LOGINS)
     passwords = {user.name: password_of(state, user) for user in expected}
+    had_none = digest_of(cluster_id, NO_PASSWORD)  # the cluster file asks for its first one
+    unknown = tuple(
+        name
+        for name, password in passwords.items()
+        if password is None and name in names and recorded.digests.get(name) != had_none
+    )
     return Known(
         AuthObservation(
             enabled,
@@ -62,11 +68,13 @@ async def look_at_users(
             logins_due=tuple(
                 name
                 for name, password in passwords.items()
+                if name not in unknown
                 if password is None or recorded.digests.get(name) != digest_of(cluster_id, password)
             ),
             programs=tuple(recorded.programs.items()),
             checked=not recorded.checks.get("due"),
             known=bool(recorded.digests),
+            unknown_passwords=unknown,
         )
     )
 

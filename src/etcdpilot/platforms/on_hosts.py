@@ -12,6 +12,7 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.platforms.interface import Platform
 from etcdpilot.rendering.certificate_files import files_owner
 from etcdpilot.rendering.guard import guard_path, guard_text
+from etcdpilot.rendering.marker import generation_path
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule
 
 
@@ -23,7 +24,12 @@ class HostPlatform(Platform):
     def installed_paths(self, member: MemberSpec, files: Sequence[FileSpec]) -> tuple[str, ...]:
         own = (file for file in files if not isinstance(file.content, InstalledFile))
         paths = (file.path for file in (*own, *member_schedule(self.wanted, member)))
-        return tuple(dict.fromkeys((*paths, enabled_timer(member), member.paths.env_file)))
+        others = (
+            enabled_timer(member),
+            member.paths.env_file,
+            generation_path(self.wanted, member),
+        )
+        return tuple(dict.fromkeys((*paths, *others)))
 
     def data_place(self, member: MemberSpec) -> str:
         return member.paths.data

@@ -20,7 +20,7 @@ from typing import Any
 
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.member_refs import plain_name, read_member
-from etcdpilot.model.spec.cluster import PLAIN_NAME
+from etcdpilot.model.spec.cluster import PLAIN_NAME, ClusterSpec, MemberSpec
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import Marker
 
@@ -34,6 +34,13 @@ def controller_path(cluster: str) -> str:
     """The note on a host about the machine that manages its cluster. `hosts/lock.py` writes it when
     another one has taken over."""
     return f"/var/lib/etcdpilot/{cluster}.controller"
+
+
+def generation_path(wanted: ClusterSpec, member: MemberSpec) -> str:
+    """The record on a host of the last change of its cluster."""
+    if wanted.abilities.installs_as_root:
+        return f"/var/lib/etcdpilot/{wanted.name}.generation"
+    return f"{member.paths.config}/generation.json"
 
 
 def marker_text(marker: Marker) -> str:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import base64
 import json
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
@@ -186,11 +187,20 @@ def import_state(
 def set_aside(state: LockedState, found: dict[str, bytes]) -> Path | None:
     """Move the records that an import would overwrite, or that do not belong to the imported ones,
     to a folder of this machine."""
-    folders = (state.root / f"before-import-{number}" for number in count(1))
+    # Hosts refuse a machine that forgets that it has taken over.
+    own = exported_records(state).items()
+    names = [
+        name for name, content in own if name != CONTROLLER.name and found.get(name) != content
+    ]
+    return move_records(state, names, "before-import")
+
+
+def move_records(state: LockedState, names: Iterable[str], title: str) -> Path | None:
+    """To a new folder of this machine, which is returned. None if there are none."""
+    folders = (state.root / f"{title}-{number}" for number in count(1))
     folder = next(each for each in folders if not each.exists())
-    for name, content in exported_records(state).items():
-        # Hosts refuse a machine that forgets its generation.
-        if name != CONTROLLER.name and found.get(name) != content:
+    for name in names:
+        if (content := state.read(file_record(name))) is not None:
             make_directory((folder / name).parent)
             write_private(folder / name, content)
             state.write(file_record(name), None)

@@ -19,6 +19,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import LastBackup, LastCopy
 from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
+from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.model.state.operations import OpenOperation
@@ -129,6 +130,8 @@ FORMER = Record[tuple[Former, ...]](
 REVISION = Record[HighestRevision | None]("revision.json", HighestRevision, None, if_damaged=None)
 # Which machine manages it. Generation 0 until another one has taken over.
 CONTROLLER = Record("controller.json", Controller, Controller(), if_damaged=None)
+# Of the last change that this state knows. None in states of earlier releases.
+GENERATION = Record[Generation | None]("generation.json", Generation, None, if_damaged=None)
 # The result of discovery or DNS for the first start.
 BOOTSTRAP = Record[ResolvedBootstrap | None](
     "bootstrap.json", ResolvedBootstrap, None, if_damaged=None

@@ -10,12 +10,11 @@ import hashlib
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from urllib.parse import quote
 
 from etcdpilot.files.permissions import require_private, require_trusted
 from etcdpilot.files.reading import read_password
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.users import ROOT, AuthSpec, Login, UserSpec
+from etcdpilot.model.spec.users import ROOT, AuthSpec, Login, UserSpec, password_file_name
 from etcdpilot.state.declaring import Record
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import LOGINS, PASSWORDS, ROOT_PASSWORDS
@@ -25,12 +24,7 @@ MOST_KEPT = 10  # etcd needs a tenth of a second to refuse each
 
 
 def password_record(user: str) -> Record[bytes | None]:
-    """Names of users may contain a slash. On macOS, `Root` and `root` are the same file, so names
-    with capital letters end with their digest."""
-    own = quote(user, safe=" ,+@:").replace(".", "%2E")
-    if own != own.lower():
-        own = f"{own}-{hashlib.sha256(user.encode()).hexdigest()[:8]}"
-    return PASSWORDS[own]
+    return PASSWORDS[password_file_name(user)]
 
 
 def password_path(root: Path, user: UserSpec) -> Path:
@@ -77,12 +71,16 @@ def provide_password(state: LockedState, user: UserSpec) -> str:
     found = password_of(state, user)
     if found is not None:
         return found
+    created = new_password(state, user)
+    state.write(password_record(user.name), f"{created}\n".encode())
+    return created
+
+
+def new_password(state: StateFolder, user: UserSpec) -> str:
     import secrets  # `status` does not need it
 
     require_trusted(password_path(state.root, user).parent, "The directory of passwords")
-    created = secrets.token_urlsafe(24)
-    state.write(password_record(user.name), f"{created}\n".encode())
-    return created
+    return secrets.token_urlsafe(24)
 
 
 def root_passwords(state: StateFolder) -> tuple[str, ...]:

@@ -25,6 +25,7 @@ from etcdpilot.model.state.found import FoundMember
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.observing.found_members import content_of, members_on, with_authority
+from etcdpilot.observing.generations import read_generations
 from etcdpilot.observing.lost_state import marker
 from etcdpilot.observing.recorded_state import operator
 from etcdpilot.rendering.certificate_files import client_authority
@@ -32,6 +33,7 @@ from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.records import (
     AUTHORITIES,
     CLIENT_CA,
+    GENERATION,
     IDENTITY,
     LAST_RUNS,
     MACHINES,
@@ -65,6 +67,9 @@ async def fill_state(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHost
         runs = {each.name: LastRun(wanted.version, each.paths.data) for each in wanted.members}
         state.assume(LAST_RUNS, dict(sorted(runs.items())))
     state.assume(MACHINES, tuple(map(document_of, wanted.members)))
+    newest = (await read_generations(wanted, hosts)).newest_of({wanted.adopted.cluster_id})
+    if newest is not None and not newest.has_passwords:  # all else was just read from the hosts
+        state.assume(GENERATION, newest)
     ids = max((each.member_ids for each in markers), key=len, default=())
     ids = ids or tuple(each for each in wanted.adopted.member_ids if each[0] in wanted.names)
     state.assume(

@@ -20,16 +20,20 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
-from etcdpilot.model.spec.backups import LastBackup, StoreSpec, StreamSpec
+from etcdpilot.model.spec.backups import LastBackup, StreamSpec
 from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.restoring import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.last_backup import forget_backup, note_backup
 from etcdpilot.state.schedules import note_scheduled_run
+from etcdpilot.workflows.opening_stores import LOCAL_STORE as LOCAL_STORE
+from etcdpilot.workflows.opening_stores import keyring_of as keyring_of
+from etcdpilot.workflows.opening_stores import open_with_login as open_with_login
+from etcdpilot.workflows.opening_stores import store_of as store_of
+from etcdpilot.workflows.opening_stores import stores_of as stores_of
 
 if TYPE_CHECKING:
     from etcdpilot.backups.interface import SnapshotStore
-    from etcdpilot.backups.keyring import Keyring
     from etcdpilot.backups.saving import Saved
     from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.planning.commands.retention import Kept
@@ -37,43 +41,9 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.recovering import Drilled
     from etcdpilot.workflows.selected import SelectedCluster
 
-LOCAL_STORE = "backups"  # below the state directory
 IN_USE = "in use"
 INHERITED = "the newest of an earlier cluster with this name"
 TEMPORARY = "drill"  # the folder and the name of the cluster in which a backup is tested
-
-
-def keyring_of(wanted: ClusterSpec, root: Path) -> Keyring:
-    from etcdpilot.backups.keyring import Keyring
-
-    return Keyring.of(wanted, StateFolder(root))
-
-
-def store_of(wanted: ClusterSpec, root: Path, url: str | None = None) -> SnapshotStore:
-    """The store of the cluster file, or the directory for backups in the state directory, with the
-    cluster's keys. `url`: another one, which has the settings that the cluster file gives it."""
-    known = wanted.backup.stores if wanted.backup else ()
-    if url is None:
-        url = (known[0].store if known else "") or str(root / LOCAL_STORE)
-    same = (each.options for each in known if each.store.rstrip("/") == url.rstrip("/"))
-    return open_with_login(StoreSpec(url, next(same, ())), wanted, root)
-
-
-def open_with_login(store: StoreSpec, wanted: ClusterSpec, root: Path) -> SnapshotStore:
-    from etcdpilot.backups.opening import open_store
-
-    options = dict(store.options)
-    if wanted.pods is not None and (secret := options.pop("secret", "")):
-        from etcdpilot.workflows.named_secrets import store_login
-
-        options |= store_login(wanted.pods, secret, root)
-    return open_store(store.store, options, keyring_of(wanted, root))
-
-
-def stores_of(wanted: ClusterSpec, root: Path) -> tuple[SnapshotStore, ...]:
-    """With the second store, if there is one."""
-    copy = wanted.backup.copy if wanted.backup else None
-    return (store_of(wanted, root), *((open_with_login(copy, wanted, root),) if copy else ()))
 
 
 def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> bool:
@@ -85,7 +55,7 @@ def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> boo
 async def completed(saved: Saved, context: ClusterContext, store: SnapshotStore) -> Saved:
     """Add the copy of the state directory to a new backup, and copy both to the second store."""
     from etcdpilot.workflows.backup_copies import with_copy
-    from etcdpilot.workflows.take_over import keep_state_copy
+    from etcdpilot.workflows.state_in_backups import keep_state_copy
 
     wanted, root = context.wanted, context.state.root
     if note := await keep_state_copy(wanted, root, store, saved.manifest):

@@ -9,7 +9,7 @@ from etcdpilot.clusterfile import cache
 from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.files.reading import folder_of, read_text
 from etcdpilot.model.errors import Problem
-from etcdpilot.model.spec.cluster import ClusterSpec, Directory, Wheel
+from etcdpilot.model.spec.cluster import ClusterSpec, Directory, FileText, Wheel
 
 
 def read_file(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
@@ -34,7 +34,7 @@ def interpret(text: str, path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
         resolved = resolve(text, str(path), str(folder))
         cache.keep(text, folder, resolved)
         wanted, warnings = build(resolved), warnings_of(resolved)
-    return with_local_binaries(wanted), warnings
+    return with_local_binaries(replace(wanted, file=FileText(str(path), text))), warnings
 
 
 def with_local_binaries(wanted: ClusterSpec) -> ClusterSpec:

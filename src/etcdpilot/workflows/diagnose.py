@@ -220,6 +220,7 @@ async def diagnose_cluster(
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
     from etcdpilot.workflows.looking import with_provided, with_users_observed
+    from etcdpilot.workflows.outdated import find_outdatedness
 
     known = with_recent_certificates(earlier)
     recorded = with_provided(context, remember(context.state, context.identity))
@@ -233,7 +234,7 @@ async def diagnose_cluster(
     )
     pods = asyncio.ensure_future(pods_of_members(context.wanted))
     of_kubeadm = asyncio.ensure_future(findings_about_kubeadm(context.wanted, known))
-    evidence, (certificates, unseen), old_hosts, elsewhere, hosts = await asyncio.gather(
+    evidence, (certificates, unseen), old_hosts, elsewhere, hosts, outdated = await asyncio.gather(
         ask_members(
             context.connection, context.wanted.roster, effort=effort or effort_after(earlier)
         ),
@@ -241,6 +242,7 @@ async def diagnose_cluster(
         look_at_old_hosts(context, (*leaving, *left)),
         answering_on_left_hosts(context),
         looking,
+        find_outdatedness(context, HOST_SECONDS),
     )
     observed = observation_of(context.wanted.roster, evidence, hosts, recorded)
     inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
@@ -255,7 +257,11 @@ async def diagnose_cluster(
         hosts=tuple(with_log(context.wanted, with_cause(name, host)) for name, host in hosts),
         consumers=tuple(x for name, each in texts.items() for x in consumers_in(name, each)),
         probes=tuple(x for name, each in texts.items() for x in probes_in(name, each)),
-        desired=replace(desired_state(context, inputs), auth=await compare_auth(context, inputs)),
+        desired=replace(
+            desired_state(context, inputs),
+            auth=await compare_auth(context, inputs),
+            outdated=outdated,
+        ),
         findings=(
             *certificates,
             *still_installed(old_hosts, context.wanted, recorded),

@@ -26,10 +26,11 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed, LeftUnhealthy, StalePlanError
 from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.inputs import CLUSTER_FILE
-from etcdpilot.model.plans.events import Event, Planned
+from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import FileText
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
@@ -45,9 +46,11 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.runs import RunRecord, recorded
 from etcdpilot.state.users import keep_root_password
 from etcdpilot.workflows import cluster_file, opening, operations
+from etcdpilot.workflows.generations import StageGenerations
 from etcdpilot.workflows.locking import hosts_locked, keep_findings
 from etcdpilot.workflows.machines import note_machines
 from etcdpilot.workflows.opening import ClusterContext, LockedContext
+from etcdpilot.workflows.outdated import if_current, outdated_first, require_current
 from etcdpilot.workflows.status import status_of_cluster
 from etcdpilot.workflows.unfinished import (
     abandon_destruction,
@@ -193,7 +196,9 @@ async def execute(
         opened = await held.enter_async_context(
             opening.open_cluster(file.wanted, state, file.warnings)
         )
-        context = await held.enter_async_context(hosts_locked(opened, state, without=change.lost))
+        async with outdated_first(file.wanted_before, state, change.waived, opened):
+            lock = hosts_locked(opened, state, without=change.lost)
+            context = await held.enter_async_context(lock)
         steps = 0
         while True:
             # "Nothing to do" is only said if it is true of all stages.
@@ -246,7 +251,8 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
             # Its first records must have the members and the release from before the edit.
             async with opening.open_cluster(wanted, state):
                 pass
-        text = await change.edit(CurrentFile(path, before, wanted, state))
+        async with outdated_first(wanted, state, change.waived):
+            text = await change.edit(CurrentFile(path, before, wanted, state))
         wanted, warnings = cluster_file.interpret(text, path)
     if wanted.pods is not None:
         from etcdpilot.workflows.resources import require_consent_of_resource
@@ -268,6 +274,10 @@ async def run_stage(
     """Take the steps of one stage, and check that its goal is reached."""
     state, wanted = context.state, file.wanted
     context.waived, context.automatic = change.waived, change.origin is Origin.UPKEEP
+    before, after = (FileText(str(file.path), each) for each in (file.before, file.text))
+    applies = change.goal is Goal.MATCH_FILE or file.differs
+    files = (before, after) if applies else ()
+    generations = StageGenerations(context, await require_current(context, before), files)
 
     async def agreed(plan: Plan) -> None:
         if context.lock is not None and (plan.steps or file.differs):
@@ -280,7 +290,14 @@ async def run_stage(
         abandon_destruction(context, plan)
 
     first, last = await follow_plans(
-        context, change, dialog, agreed, record, edits=file.differs, shows_empty=shows_empty
+        context,
+        change,
+        dialog,
+        agreed,
+        record,
+        generations,
+        edits=file.differs,
+        shows_empty=shows_empty,
     )
     keep_root_password(state, context.connection.accepted_password, works=True)
     steps = len(context.done)
@@ -289,13 +306,16 @@ async def run_stage(
         wanted = context.wanted
     status: Status | None
     if change.goal is not Goal.MATCH_FILE:
+        await generations.finish(after)
         is_judged = steps and change.goal is Goal.KEEP_HEALTHY
         status = await judge(context, change, last, dialog) if is_judged else None
         return ChangeOutcome(wanted, first, last, steps, status, edited=file.differs)
     remaining = await complete(context, first, dialog, record)
+    text = file.text
     if remaining is None and not unfinished(wanted, last):
         note_machines(context.wanted, state, context.hosts.not_reached)
-        forget_replaced(file.path, file.text, wanted)
+        text = forget_replaced(file.path, file.text, wanted)
+    await generations.finish(replace(after, text=text))
     if steps:
         status = await judge(context, change, last, dialog, is_final=remaining is None)
     else:
@@ -309,7 +329,8 @@ async def preview(path: Path, root: Path, change: Change) -> Plan:
     file = await read_and_edit(path, state, change)
     async with opening.open_cluster(file.wanted, state, file.warnings) as context:
         context.waived = change.waived
-        return await plan_if_allowed(context, change)
+        planning = plan_if_allowed(context, change)
+        return await if_current(context, planning, file.wanted_before.file)
 
 
 async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
@@ -337,7 +358,7 @@ async def execute_external(
                     keep_findings(context)
 
                 first, last = await follow_plans(
-                    context, change, dialog, agreed, record, edits=False
+                    context, change, dialog, agreed, record, None, edits=False
                 )
                 steps = len(context.done)
                 forget_removed(context)
@@ -391,6 +412,7 @@ async def follow_plans(
     dialog: Dialog,
     agreed: Callable[[Plan], Awaitable[None]],
     record: RunRecord,
+    generations: StageGenerations | None,
     *,
     edits: bool,
     shows_empty: bool = True,
@@ -418,9 +440,11 @@ async def follow_plans(
         context.state.keep_assumed()
         if not plan.steps:
             break
+        if generations is not None:
+            await generations.begin()
         record_beginning(context, change)
         try:
-            await follow(context, plan, dialog, record)
+            await follow(context, plan, dialog, record, generations=generations)
             if not plan.continues or change.expected is not None:
                 break
         except StalePlanError:
@@ -448,7 +472,12 @@ def is_covered(plan: Plan, agreed: Plan) -> bool:
 
 
 async def follow(
-    context: LockedContext, plan: Plan, dialog: Dialog, record: RunRecord, before: int = 0
+    context: LockedContext,
+    plan: Plan,
+    dialog: Dialog,
+    record: RunRecord,
+    before: int = 0,
+    generations: StageGenerations | None = None,
 ) -> None:
     """Apply a plan, and show and record its events. Refused if somebody asks to stop: then the
     current step is finished, and the next one does not begin."""
@@ -456,6 +485,8 @@ async def follow(
     async with aclosing(operations.apply(context, plan, record.require_going_on)) as events:
         async for event in events:
             record.note(event)
+            if generations is not None and isinstance(event, Done):
+                await generations.after_step()
             if not before:
                 dialog.show_event(event)
             elif not isinstance(event, Planned):  # steps after the agreed ones have higher numbers
@@ -497,10 +528,11 @@ def replace_text(path: Path, before: str, after: str) -> None:
     write_again(place, saved_like(read_bytes(place, CLUSTER_FILE), after))
 
 
-def forget_replaced(path: Path, text: str, wanted: ClusterSpec) -> None:
-    """Remove `retire` from the entries of the cluster file: the replaced members have left."""
+def forget_replaced(path: Path, text: str, wanted: ClusterSpec) -> str:
+    """Remove `retire` from the entries of the cluster file: the replaced members have left.
+    Returns the new text."""
     if not any(member.retire for member in wanted.members):
-        return  # without importing the parser of cluster files, which takes 0.2 s
+        return text  # without importing the parser of cluster files, which takes 0.2 s
     from etcdpilot.clusterfile.edit import set_member
 
     cleaned, folder = text, str(folder_of(path))
@@ -511,6 +543,7 @@ def forget_replaced(path: Path, text: str, wanted: ClusterSpec) -> None:
             )
     with suppress(StalePlanError):  # edited by somebody meanwhile; the next command removes it
         replace_text(path, text, cleaned)
+    return cleaned
 
 
 def require_no_refusals(plan: Plan) -> None:

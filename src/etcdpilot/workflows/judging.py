@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.state.standing import Port, Standing
 from etcdpilot.state.journal import unfinished_step
 from etcdpilot.workflows import status_certificates
@@ -33,6 +34,11 @@ Meanwhile = Callable[["Status"], None]
 
 async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Status:
     status = await status_of_cluster(context, with_hosts=True)
+    if seems_misled(status, context):
+        from etcdpilot.workflows.outdated import HINT_SECONDS, find_outdatedness
+
+        outdated = await find_outdatedness(context, HINT_SECONDS)
+        status = as_misled(status) if outdated is not None and outdated.misleads else status
     work = unfinished_work(context.state.root)
     is_interrupted = not status.is_missing and unfinished_step(context.state)
     if not (work.destruction or work.restore or is_interrupted or gives_cause(status)):
@@ -58,9 +64,27 @@ async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Me
     )
 
 
-def gives_cause(status: Status) -> bool:
-    if status.is_missing:
+def seems_misled(status: Status, context: ClusterContext) -> bool:
+    """Whether the members are not those of the cluster file, or listen and give this machine no
+    answer. Only then are the hosts asked whether this machine is outdated."""
+    if status.healthy or status.inquiry is None or status.observed is None:
         return False
+    if not isinstance(status.observed.members, Known):
+        return any(each.client_port.accepts for each in status.inquiry.signs.values())
+    listed = {url for each in status.observed.members.value for url in each.peer_urls}
+    wanted = {url for each in context.wanted.members for url in each.advertise_peer_urls}
+    return listed != wanted or status.id != context.identity.cluster_id
+
+
+def as_misled(status: Status) -> Status:
+    unseen = Standing.UNSEEN.word
+    rows = (x if x.works else replace(x, state=unseen, works=None) for x in status.members)
+    return replace(status, members=tuple(rows), is_misled=True)
+
+
+def gives_cause(status: Status) -> bool:
+    if status.is_missing or status.is_misled:
+        return status.is_misled
     if status.backups is not None and status.backups.overdue and status.backups.newest:
         return True
     if status.healthy:

@@ -30,8 +30,9 @@ from etcdpilot.model.plans.saved_plans import (
 from etcdpilot.model.spec.cluster import Archive, Directory
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows import cluster_file, opening
-from etcdpilot.workflows.execute import Change
+from etcdpilot.workflows import cluster_file, opening, operations
+from etcdpilot.workflows.execute import Change, plan_if_allowed
+from etcdpilot.workflows.outdated import if_current
 from etcdpilot.workflows.selected import SelectedCluster
 
 if TYPE_CHECKING:
@@ -83,15 +84,15 @@ def require_same_files(then: Mapping[str, str], now: Mapping[str, str]) -> None:
             )
 
 
-async def make_plan(chosen: SelectedCluster, *, is_saved: bool) -> Plan:
+async def make_plan(
+    chosen: SelectedCluster, *, is_saved: bool, waived: frozenset[str] = frozenset()
+) -> Plan:
     """Plan without the lock. A saved plan of a new cluster relies on its token, so that is
     recorded. The plan cannot carry it: a discovery token is a secret."""
-    from etcdpilot.workflows import operations
-    from etcdpilot.workflows.unfinished import require_allowed
-
     async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
-        await require_allowed(context, "apply")
-        found = await operations.plan(context)
+        context.waived = waived
+        change = Change("apply", plan=operations.plan)
+        found = await if_current(context, plan_if_allowed(context, change))
         if is_saved and not context.identity.formed:
             opening.keep_assumed(context, "plan --out")
         return found

@@ -1,14 +1,15 @@
-"""Store copies of the state directory with backups, and take over the management of a cluster on
-another machine."""
+"""Takes over the management of a cluster on another machine."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Command, Remedy, mention
-from etcdpilot.model.errors import Busy, HostFailed, Refused, SpecError
+from etcdpilot.backups.interface import read_all
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.controller import begin_generation
@@ -16,61 +17,41 @@ from etcdpilot.state.declaring import file_record
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import import_state
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import CONTROLLER, IDENTITY
-from etcdpilot.state.sealed_copy import generation_of, open_copy, private_key_for, seal_state
+from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.records import CONTROLLER, GENERATION, IDENTITY
+from etcdpilot.state.sealed_copy import generation_of, open_copy, private_key_for
+from etcdpilot.workflows.catching_up import catch_up, trusted_by_members
+from etcdpilot.workflows.locking import hosts_locked, keep_findings
+from etcdpilot.workflows.selected import SelectedCluster, require_records
+from etcdpilot.workflows.state_in_backups import LARGEST, may_be_a_copy, renew_state_copy
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
-    from etcdpilot.backups.interface import SnapshotStore, StoredFile
-    from etcdpilot.libs.snapshot.values import Manifest
-    from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+    from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.model.spec.cluster import ClusterSpec
 
 COMMAND = "state take-over"
-LARGEST = 64 * 2**20
 AT_ONCE = 8
 
 
-async def keep_state_copy(
-    wanted: ClusterSpec, root: Path, store: SnapshotStore, manifest: Manifest
-) -> str:
-    """Store an encrypted copy of the state directory next to a backup, if the cluster file has a
-    recovery key. Returns why there is none although there should be, or nothing."""
-    public = wanted.backup.recovery_key if wanted.backup else ""
-    state = StateFolder(root)
-    if not public or state.identity() is None:
-        return ""
-    try:
-        with locked(state, "backup save", SystemClock().now()):
-            copy = seal_state(state, public)
-    except Busy:
-        return "the state directory was not copied, because another command is changing it"
-    await store.replace(manifest.state_name, copy)
-    return ""
-
-
-async def take_over(
+async def fetch_state(
     wanted: ClusterSpec, root: Path, store: SnapshotStore, secret: Callable[[str], str]
 ) -> str:
-    """Bring the newest copy of the state directory here. From now on this machine manages the
-    cluster, and the hosts refuse the one before. Returns the name of the copy.
+    """Bring the newest copy of the state directory here, and return its name. `claim` follows.
 
     `secret` returns the key or the passphrase for a public key.
     """
     public = wanted.backup.recovery_key if wanted.backup else ""
     present = StateFolder(root)
     if present.places.is_shared and present.read(file_record(IDENTITY.name)):
-        raise Refused(
-            f"There is nothing to take over: the state is in {present.places.whole}.",
-            why="Every machine with access to it manages the cluster. A copy may be older.",
-            remedy=Remedy("To see the cluster:", Command("status")),
-        )
+        raise nothing_to_take_over(present.places)
     if not public:
         raise SpecError(
             "The cluster file has no recovery key, so the backups contain no copy of the state directory.",
             remedy=Remedy(
                 f"If you have a file that {mention('state export')} wrote:",
                 Command("state import FILE"),
+                "To take over with the state that is here:",
+                Command("state take-over --this-copy"),
             ),
         )
     copies = await stored_copies(store, wanted.name)
@@ -78,18 +59,28 @@ async def take_over(
     operator = ROOT if wanted.tls.issuer.issues_here else ""
     trusted = await trusted_by_members(wanted)
     name, found = newest_of_cluster(copies, private, trusted, operator)
-    clock = SystemClock()
-    with locked(StateFolder(root), COMMAND, clock.now()) as state:
-        before = state.read(CONTROLLER).generation
+    with locked(StateFolder(root), COMMAND, SystemClock().now()) as state:
         import_state(state, wanted.name, found, name)
-        begin_generation(state, max(before, state.read(CONTROLLER).generation), clock.now())
     return name
+
+
+def nothing_to_take_over(places: RecordPlaces) -> Refused:
+    return Refused(
+        f"There is nothing to take over: the state is in {places.whole}.",
+        why="Every machine with access to it manages the cluster. A copy may be older.",
+        remedy=Remedy("To see the cluster:", Command("status")),
+    )
+
+
+def require_own_copy(chosen: SelectedCluster) -> None:
+    if chosen.wanted.issues_certificates:  # otherwise the hosts can tell what is needed
+        require_records(chosen, "There is no state on this machine to take over with.")
+    if chosen.wanted.pods is not None:
+        raise nothing_to_take_over(chosen.places)
 
 
 async def stored_copies(store: SnapshotStore, cluster: str) -> list[tuple[str, bytes]]:
     """Names and contents."""
-    from etcdpilot.backups.interface import read_all
-
     gate = asyncio.Semaphore(AT_ONCE)
 
     async def read(name: str) -> tuple[str, bytes]:
@@ -106,43 +97,6 @@ async def stored_copies(store: SnapshotStore, cluster: str) -> list[tuple[str, b
     return copies
 
 
-def may_be_a_copy(file: StoredFile) -> bool:
-    """Others may be able to write to the store."""
-    from etcdpilot.backups.interface import NAME
-
-    is_named_so = file.name.endswith(".state") and NAME.fullmatch(file.name) is not None
-    return is_named_so and file.size <= LARGEST
-
-
-async def trusted_by_members(wanted: ClusterSpec) -> tuple[bytes, ...]:
-    """What each host that can be reached has as the authorities of clients. HostFailed if none can
-    be. Empty without TLS."""
-    from etcdpilot.drivers.choosing import driver_of
-    from etcdpilot.hosts.cluster_hosts import hosts_of
-
-    if not wanted.encrypted:
-        return ()
-    hosts = hosts_of(wanted)
-
-    async def read(member: MemberSpec) -> bytes:
-        driver = driver_of(wanted, member.name, hosts)
-        return await driver.read(wanted.certificate_paths(member).client_ca)
-
-    try:
-        found = await asyncio.gather(*map(read, wanted.members), return_exceptions=True)
-    finally:
-        await hosts.close()
-    files = tuple(each for each in found if isinstance(each, bytes))
-    if not files:
-        failed = next((each for each in found if isinstance(each, HostFailed)), None)
-        raise failed or SpecError(
-            f"No host has the certificate authority of {wanted.name}.",
-            why="So it cannot be checked whether a copy of the state directory belongs to this cluster.",
-            remedy=Remedy("Create new authorities:", Command("pki rescue --new-ca")),
-        )
-    return files
-
-
 def newest_of_cluster(
     copies: Sequence[tuple[str, bytes]],
     private: str,
@@ -156,8 +110,10 @@ def newest_of_cluster(
     `trusted`: the authorities on each host. `operator`: the common name of etcdpilot, or empty.
     """
     problem: SpecError | None = None
-    ranked = ((generation_of(copy, private), name, copy) for name, copy in copies)
-    for _, name, copy in sorted(ranked, reverse=True):
+    ranked = (
+        (generation_of(copy, private), time_of(copy, private), name, copy) for name, copy in copies
+    )
+    for *_, name, copy in sorted(ranked, reverse=True):
         try:
             found = open_copy(copy, private, name)
             if not trusted or is_accepted(found, trusted, operator):
@@ -176,6 +132,16 @@ def newest_of_cluster(
     raise problem
 
 
+def time_of(copy: bytes, private: str) -> float:
+    """Of the last change that it knows. An outdated machine may have taken the newest backup."""
+    try:
+        content = open_copy(copy, private, "").get(GENERATION.name)
+    except SpecError:
+        return 0
+    generation = GENERATION.value_of(content, RecordPlaces(Path()))
+    return generation.made.at.timestamp() if generation else 0
+
+
 def is_accepted(found: Mapping[str, bytes], trusted: Sequence[bytes], operator: str) -> bool:
     """Whether most members accept the certificate of etcdpilot in this copy.
 
@@ -192,15 +158,26 @@ def is_accepted(found: Mapping[str, bytes], trusted: Sequence[bytes], operator: 
     return 2 * sum(bool(chain(certificate, each)) for each in trusted) > len(trusted)
 
 
-async def claim_hosts(wanted: ClusterSpec, root: Path, store: SnapshotStore, name: str) -> None:
-    """Note on the hosts that this machine manages the cluster. Raises what the lock raises.
+async def claim(wanted: ClusterSpec, root: Path, tell: Callable[[Advice], None]) -> None:
+    """From now on this machine manages the cluster, with the state that it has, however old that
+    is. `tell` gets what that state lacks. Raises what the lock on the hosts raises.
 
-    Then the copy `name` is replaced by one of this machine, so that a third one would continue from
-    here.
+    The state is made the newest one before the hosts are locked. If most of them are lost, a
+    recovery from this machine is not refused then.
     """
-    from etcdpilot.workflows import opening
-    from etcdpilot.workflows.locking import at_work
+    from etcdpilot.observing.generations import read_generations
+    from etcdpilot.workflows.generations import publish, supersede
+    from etcdpilot.workflows.opening import open_cluster
 
-    async with opening.open_cluster(wanted, root) as context, at_work(context, COMMAND):
-        assert wanted.backup is not None
-        await store.replace(name, seal_state(context.state, wanted.backup.recovery_key))
+    clock = SystemClock()
+    with locked(StateFolder(root), COMMAND, clock.now()) as state:
+        async with open_cluster(wanted, state) as opened:
+            await catch_up(opened, state, tell)
+            begin_generation(state, state.read(CONTROLLER).generation, clock.now())
+            supersede(state, await read_generations(opened.wanted, opened.hosts), clock.now())
+            async with hosts_locked(opened, state) as context:
+                keep_findings(context)
+                on_hosts = await read_generations(context.wanted, context.hosts)
+                await publish(context, supersede(state, on_hosts, clock.now()), on_hosts)
+        if wanted.backup is not None and wanted.backup.recovery_key:
+            await renew_state_copy(wanted, state)  # a third machine would continue from here

@@ -475,6 +475,12 @@ DIAGNOSES: dict[str, Explanation] = {
         + Command("check hosts")
         + " checks its hosts before that.",
     ),
+    "TOOL-005": Explanation(
+        "The state or the cluster file of this machine is outdated",
+        "The cluster was changed from another machine, or from another clone, after this copy was made.",
+        "A change from here could take that one back, so it is refused. Members may only seem to be down.",
+        "The message shows the edit that the cluster file needs, and the machine that has the newer state.",
+    ),
     **CONSUMER_CODES,
     **START_CODES,
     **POD_CODES,

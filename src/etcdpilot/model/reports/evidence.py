@@ -13,6 +13,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
+from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.standing import Port, Signs
 
@@ -245,6 +246,7 @@ class DesiredState:
     restoring: str = ""  # the command that has stopped the old cluster, and is not finished
     auth: AuthDifferences | None = None
     gateway_users: tuple[str, ...] = ()  # consumers that need the HTTP gateway
+    outdated: Outdatedness | None = None  # the state or the cluster file of this machine
 
 
 @dataclass(frozen=True, slots=True)

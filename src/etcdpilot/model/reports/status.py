@@ -114,6 +114,7 @@ class Status:
     backups: Backups | None = None  # None: of a cluster that was not built here
     observed: EtcdObservation | None = None  # the answers that this was made from
     findings: tuple[Finding, ...] = ()  # as `doctor` has them, without its notes
+    is_misled: bool = False  # the rows may be wrong, because this machine is outdated
     undiagnosed: str = ""  # why there are none from a diagnosis, although it was begun
     returned: tuple[ReturnedMember, ...] = ()  # they answer with a former ID of this cluster
     inquiry: Inquiry | None = None  # what was seen of members that gave no status

@@ -49,6 +49,8 @@ class Abilities:
     # Something else decides on the members, their release and their options. etcdpilot follows it,
     # and writes no service and no marker.
     follows_manager: bool
+    # The hosts record the generation of the state, of which several machines may have a copy.
+    records_generation: bool
     # `member replace` writes `retire` into the cluster file. Otherwise only the state has it.
     retires_in_file: bool
     # Members can take backups on a schedule.
@@ -81,6 +83,7 @@ OF_LOCAL_PROCESSES = Abilities(
     starts_at_boot=False,
     stays_stopped=False,
     follows_manager=False,
+    records_generation=True,
     retires_in_file=True,
     has_timers=False,
     is_created_by_up=True,
@@ -105,6 +108,7 @@ OF_SYSTEMD = Abilities(
     starts_at_boot=True,
     stays_stopped=False,
     follows_manager=False,
+    records_generation=True,
     retires_in_file=True,
     has_timers=True,
     is_created_by_up=False,
@@ -120,6 +124,7 @@ OF_STATIC_PODS = replace(
     OF_SYSTEMD,
     stays_stopped=True,
     follows_manager=True,
+    records_generation=False,  # each machine takes its state from the nodes
     start_seconds=300.0,
     retry_seconds=150.0,  # while an API server hangs, the kubelet needs two minutes to start a pod
 )
@@ -138,6 +143,7 @@ OF_PODS = Abilities(
     starts_at_boot=False,  # there is nothing to enable: a member that was started stays so
     stays_stopped=True,
     follows_manager=False,
+    records_generation=False,  # there is only one state, in a Secret
     retires_in_file=False,  # Argo CD or Flux would undo the edit
     has_timers=False,
     is_created_by_up=False,
@@ -162,6 +168,7 @@ OF_EXTERNAL_CLUSTERS = Abilities(
     starts_at_boot=False,
     stays_stopped=False,
     follows_manager=False,
+    records_generation=False,
     retires_in_file=True,
     has_timers=False,
     is_created_by_up=False,

@@ -7,7 +7,7 @@ import posixpath
 import re
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import replace
+from dataclasses import field, replace
 from datetime import timedelta
 from enum import Enum
 from typing import TYPE_CHECKING
@@ -360,6 +360,18 @@ class MemberSpec:
 
 
 @dataclass(frozen=True, slots=True)
+class FileText:
+    """A cluster file as it is written."""
+
+    path: str
+    text: str
+
+    @property
+    def name(self) -> str:
+        return posixpath.basename(self.path)
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterSpec:
     """Names and peer URLs are unique; there is at least one member."""
 
@@ -386,6 +398,7 @@ class ClusterSpec:
     auth: AuthSpec | None = None  # None: users and roles stay as they are
     unset_timers: tuple[str, ...] = ()  # options that only `timers: loopback` gives a value
     pods: PodsSpec | None = None  # only of kind `kubernetes`
+    file: FileText | None = field(default=None, compare=False, repr=False)
 
     def __post_init__(self) -> None:
         if not self.members:

@@ -3,7 +3,9 @@ cluster has them."""
 
 from __future__ import annotations
 
+import hashlib
 from enum import Enum
+from urllib.parse import quote
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import Access
@@ -66,6 +68,13 @@ class UserSpec:
     password_file: str = ""
 
 
+def password_file_name(user: str) -> str:
+    """Names of users may contain a slash. On macOS, `Root` and `root` are the same file, so names
+    with capital letters end with their digest."""
+    own = quote(user, safe=" ,+@:").replace(".", "%2E")
+    return own if own == own.lower() else f"{own}-{hashlib.sha256(user.encode()).hexdigest()[:8]}"
+
+
 def operator_user(encrypted: bool) -> UserSpec:
     """The user of etcdpilot itself. It has a password too, in case a certificate is not enough."""
     return UserSpec(ROOT, (ROOT,), Login.CERTIFICATE if encrypted else Login.PASSWORD)
@@ -93,6 +102,8 @@ class AuthObservation:
 
     `logins_due`: users whose login must be set again, because the password has changed or the
     cluster was restored. `programs`: those that used each user after the last change.
+
+    `unknown_passwords`: users that exist, and whose password this machine does not have. It stays.
     """
 
     enabled: bool = False
@@ -102,3 +113,4 @@ class AuthObservation:
     programs: tuple[tuple[str, tuple[str, ...]], ...] = ()
     checked: bool = True
     known: bool = True
+    unknown_passwords: tuple[str, ...] = ()

@@ -16,6 +16,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.data import began_otherwise
+from etcdpilot.planning.checks.outdated import THIS_COPY
 from etcdpilot.platforms.belonging import is_a_strangers
 from etcdpilot.platforms.choosing import platform_of
 
@@ -140,18 +141,24 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
         "Or take it from the newest backup, with the recovery key:",
         Command("state take-over --key FILE"),
     )
+    why = "The CA keys of that cluster are in the other state directory."
+    without = Remedy(
+        "If it is lost for good, create new authorities:", Command("pki rescue --new-ca")
+    )
+    if not wanted.issues_certificates and wanted.abilities.records_generation:
+        why = "The records of that cluster are in the other state directory."
+        without = Remedy("If it is lost for good, take over without it:", THIS_COPY)
     return Refusal(
         f"{hosts} {listed(names)} {'has' if len(names) == 1 else 'have'} a cluster {wanted.name} that was created with "
         "another state directory.",
-        "The CA keys of that cluster are in the other state directory.",
+        why,
         Remedy(
             "If it is on this machine, add --state DIR to your command. Otherwise export it where the cluster was "
             "created, and import it here:",
             Command("state export FILE"),
             Command("state import FILE"),
             from_backup if wanted.backup and wanted.backup.recovery_key else "",
-            "If it is lost for good, create new authorities:",
-            Command("pki rescue --new-ca"),
+            without,
             way_to_free(inputs, names),
         ),
         "I1",

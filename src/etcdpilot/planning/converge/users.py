@@ -23,6 +23,7 @@ from etcdpilot.model.spec.users import (
     Login,
     RoleSpec,
     operator_user,
+    password_file_name,
 )
 from etcdpilot.model.steps.consumer_steps import UpdateConsumer
 from etcdpilot.model.steps.member_steps import UpdateMember
@@ -151,6 +152,8 @@ def user_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refu
     if auth is None or observed is None:
         return
     yield from unknown_user_refusals(auth, observed)
+    steps = tuple(steps)
+    yield from unknown_password_refusals(inputs, auth, observed, steps)
     if not auth.enabled:
         return
     yield from operator_refusals(inputs, inputs.recorded.operator)
@@ -184,6 +187,32 @@ def unknown_user_refusals(auth: AuthSpec, observed: AuthObservation) -> Iterator
                 removal(others),
             ),
         )
+
+
+def unknown_password_refusals(
+    inputs: PlanningInput, auth: AuthSpec, observed: AuthObservation, steps: Sequence[Step]
+) -> Iterator[Refusal]:
+    """etcd tells no password, and a new one would lock out whoever uses the present one."""
+    needs = {each.etcd_user: f"{each.title} logs in with it" for each in inputs.wanted.consumers}
+    if any(isinstance(step, EnableAuthentication) for step in steps):
+        why = "Any client could have set it, because authentication is not enabled yet"
+        needs = dict.fromkeys(observed.unknown_passwords, why) | needs
+    if auth.enabled and changes_to_http(inputs):
+        needs[ROOT] = "Without TLS, it is the only login of etcdpilot"
+    if names := tuple(name for name in observed.unknown_passwords if name in needs):
+        yield Refusal(
+            f"This machine does not have the password of {listed(tuple(map(quoted, names)))}.",
+            f"{needs[names[0]]}. A new one would lock out the programs that use the present one.",
+            way_to_password(names),
+        )
+
+
+def way_to_password(names: Sequence[str]) -> Remedy:
+    files = listed(tuple(f"passwords/{password_file_name(name)}" for name in names))
+    return Remedy(
+        f"Write the present password into {files} in the state directory, with mode 0600. Or set a new one:",
+        Command("apply").option("--new-password", *names),
+    )
 
 
 def removal(others: Sequence[str]) -> Command:
@@ -259,6 +288,14 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advi
         return
     if inputs.has_formed and isinstance(inputs.observed.users, Unknown):
         yield f"Users and roles were not compared with the cluster file: {inputs.observed.users.why}."
+    observed = present(inputs)
+    is_about_users = any(isinstance(step, SaveUser) for step in steps)
+    if observed is not None and observed.unknown_passwords and is_about_users:
+        names = observed.unknown_passwords
+        yield Remedy(
+            f"The password of {listed(tuple(map(quoted, names)))} stays as it is. This machine does not have it.",
+            way_to_password(names),
+        )
     if any(isinstance(step, EnableAuthentication) for step in steps):
         if not wanted.encrypted:
             yield "Without TLS, the passwords of users can be read on the network."

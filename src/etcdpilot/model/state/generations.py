@@ -1,0 +1,92 @@
+"""Generations: how a machine finds out that its state or its cluster file is outdated.
+
+Each change begins a generation, which the state records first, and then the hosts. So the state of
+the machine that made the last change contains the newest generation of the hosts, or descends from
+it, however that change was interrupted, and whichever hosts were down.
+"""
+
+from __future__ import annotations
+
+from dataclasses import field
+from datetime import UTC, datetime
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.state.restoring import Former
+
+# The parts of a state, as messages name them.
+CLUSTER_ID, CAS, LOGINS, MEMBERS, OTHERS = (
+    "the cluster ID",
+    "the CAs",
+    "the passwords",
+    "the members",
+    "other records",
+)
+
+Settings = dict[str, str]  # by keys such as `members[etcd-1].host`
+
+
+@dataclass(frozen=True, slots=True)
+class SettingChange:
+    """None: the file does not have this key."""
+
+    key: str
+    before: str | None
+    after: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Authorship:
+    """`host`: the machine on which the command ran."""
+
+    command: str
+    user: str
+    host: str
+    at: datetime
+
+    def __str__(self) -> str:
+        when = f"{self.at.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
+        return f"{self.command}, by {self.user} on {self.host}, {when}"
+
+
+@dataclass(frozen=True, slots=True)
+class AppliedFile:
+    """The cluster file that was applied last. `made`: when its settings last changed. `digest`: of
+    its text. `changes`: from each applied file to the next, the oldest first."""
+
+    made: Authorship
+    digest: str
+    settings: dict[str, str]
+    changes: tuple[tuple[SettingChange, ...], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Generation:
+    """It has no secrets. `made.at` is later than that of each ancestor, whatever the clocks say."""
+
+    number: int
+    id: str
+    made: Authorship
+    ancestors: tuple[str, ...] = ()  # the IDs of the last ones, the oldest first
+    cluster_ids: tuple[str, ...] = ()  # also those from before restores; the present one is last
+    former: tuple[Former, ...] = ()  # for a machine that takes over with an older copy
+    has_passwords: bool = False  # which cannot be read from the hosts
+    # Digests of the parts of the state at the end of the change. Empty until then.
+    parts: dict[str, str] = field(default_factory=dict)
+    file: AppliedFile | None = None
+
+    def includes(self, other: Generation) -> bool:
+        """Whether it is `other`, or descends from it. Ancestors that are forgotten count."""
+        is_forgotten = other.number < self.number - len(self.ancestors)
+        return other.id in (self.id, *self.ancestors) or is_forgotten
+
+
+@dataclass(frozen=True, slots=True)
+class Outdatedness:
+    """`misleads`: members may seem to be down or foreign, only because this machine looks for them
+    at other addresses, or with other credentials."""
+
+    what: str
+    why: str
+    remedy: Remedy
+    misleads: bool

@@ -1,0 +1,90 @@
+"""What a machine with an outdated state or cluster file is told."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from etcdpilot.model.advice import INDENT, Command, Remedy
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.generations import (
+    OTHERS,
+    AppliedFile,
+    Generation,
+    Outdatedness,
+    SettingChange,
+)
+from etcdpilot.planning.checks.applied_files import edit_lines
+
+THIS_COPY = Command("state take-over --this-copy")
+# With other values of these keys, etcdpilot may not find the members, or cannot log in.
+HOW_TO_REACH = ("members", "tls", "auth", "hosts")
+
+
+def outdated_state(
+    wanted: ClusterSpec, own: Generation | None, newest: Generation, differing: Sequence[str]
+) -> Outdatedness:
+    """`differing`: the parts of the state that differ; empty if the change has not ended."""
+    has = f"generation {own.number}" if own else "an earlier one"
+    if own is not None and own.number >= newest.number:
+        has = "another one"
+    why = f"The hosts have generation {newest.number} ({newest.made}). This state has {has}."
+    if named := tuple(each for each in differing if each != OTHERS):
+        why += f" They differ in {listed(named)}."
+    elif not differing:
+        why += " That change is not finished."
+    return Outdatedness(
+        f"The state of {wanted.name} on this machine is outdated.",
+        why,
+        way_to_newer_state(wanted, newest),
+        misleads=list(differing) != [OTHERS],
+    )
+
+
+def missing_passwords(wanted: ClusterSpec, newest: Generation) -> Outdatedness:
+    return Outdatedness(
+        f"This machine lacks the state of {wanted.name}.",
+        "It has the passwords of users, which cannot be read from the hosts. The hosts have "
+        f"generation {newest.number} ({newest.made}).",
+        way_to_newer_state(wanted, newest),
+        misleads=not wanted.encrypted,
+    )
+
+
+def way_to_newer_state(wanted: ClusterSpec, newest: Generation) -> Remedy:
+    host = newest.made.host
+    from_backup = Remedy(
+        "If that machine is lost, take over with the copy in the newest backup:",
+        Command("state take-over --key FILE"),
+    )
+    return Remedy(
+        f"Export the state on {host}, and import it here:",
+        Command("state export FILE", remark=f"on {host}"),
+        Command("state import FILE"),
+        from_backup if wanted.backup and wanted.backup.recovery_key else "",
+        "If the newer state is lost for good, take over with what this machine has:",
+        THIS_COPY,
+    )
+
+
+def outdated_file(
+    name: str, applied: AppliedFile, edits: Sequence[SettingChange], *, can_revert: bool = True
+) -> Outdatedness:
+    revert = Remedy(
+        "If you want to take these changes back:",
+        Command("plan --allow-revert"),
+        Command("apply --allow-revert"),
+    )
+    return Outdatedness(
+        f"{name} is older than the cluster file that was applied last.",
+        f"It would take back changes up to this one: {applied.made}.",
+        Remedy(way_to_newer_file(name, edits), revert if can_revert else ""),
+        misleads=any(each.key.startswith(HOW_TO_REACH) for each in edits),
+    )
+
+
+def way_to_newer_file(name: str, edits: Sequence[SettingChange]) -> Remedy:
+    return Remedy(
+        f"Get the newer file, for example with git pull. Or make this edit in {name}:",
+        *(f"{INDENT}{line}" for line in edit_lines(edits)),
+    )
