@@ -32,6 +32,7 @@ from tests.kubernetes.pods.operated import OPERATOR, ROOT, Operated
 
 MEGABYTES, PERCENT, DELAY = 200, 10, 1.5
 QUIET_SECONDS = 10
+AT_ONCE = 5  # one process stands in for all members, and cannot start more in time
 
 
 def main() -> int:
@@ -108,9 +109,11 @@ def build(clusters: list[Operated]) -> None:
     """No node takes the pods, so the simulation alone sets their status."""
     namespace = clusters[0].namespace
     nowhere = {"kubernetes": {"node-selector": {"simulated": "true"}}}
-    namespace.apply(*(each.example(token=each.name, hosts=nowhere) for each in clusters))
-    for each in clusters:
-        each.wait_until_healthy()
+    for first in range(0, len(clusters), AT_ONCE):
+        some = clusters[first : first + AT_ONCE]
+        namespace.apply(*(each.example(token=each.name, hosts=nowhere) for each in some))
+        for each in some:
+            each.wait_until_healthy()
 
 
 def family(process: int) -> list[Path]:

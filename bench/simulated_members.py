@@ -152,7 +152,7 @@ async def simulate(namespace: str, etcd: str, folder: Path) -> None:
     url = f"http://127.0.0.1:{REAL_PORT}"
     options = (f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
     await asyncio.create_subprocess_exec(
-        etcd, *options, f"--data-dir={folder}/data", "--log-level=error", "--unsafe-no-fsync"
+        etcd, *options, f"--data-dir={folder}/data", "--log-level=error"
     )
     simulation, server = Simulation(namespace, folder), grpc.aio.server()
     server.add_generic_rpc_handlers([simulation])

@@ -17,7 +17,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     reason = _why_not() if own else None
     for item in own:
         item.add_marker(pytest.mark.hosts)
-        item.add_marker(pytest.mark.timeout(1200))  # the first test builds the cluster
+        if item.get_closest_marker("timeout") is None:
+            item.add_marker(pytest.mark.timeout(1200))  # the first test builds the cluster
         if reason is not None:
             item.add_marker(pytest.mark.skip(reason=reason))
 

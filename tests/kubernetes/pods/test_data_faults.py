@@ -37,10 +37,11 @@ def test_a_restore_that_is_killed_in_every_step_is_finished_from_another_laptop(
     cluster.run("backup", "save")
     cluster.run("kv", "put", "color", "red")
     cluster.kill_at("after:1+2", "restore", "latest", *CONFIRMED)
-    for _ in range(7):
+    for _ in range(8):
         cluster.kill_at("after:4", "restore", *CONFIRMED)
     fresh = cluster.fresh_laptop()
-    assert "prod is restored and verified" in fresh.run("restore", *CONFIRMED)
+    with cluster.client():  # the restored cluster runs, and only its check is left
+        assert "prod is restored and verified" in fresh.run("restore", *CONFIRMED)
     assert "green" in fresh.run("kv", "get", "color")
     assert sorted(cluster.claims().values()) == ["aside"] * 3 + ["current"] * 3
     cluster.require_nothing_to_do()

@@ -38,8 +38,10 @@ def operate_until(demo: Operated, is_done: Callable[[], bool], moments: Path | N
     argv += ["--folder", str(folder), "--image", namespace.playground.image()]
     paths = (Path(__file__).with_name("dying"), ROOT / "src")
     dying = {"PYTHONPATH": ":".join(map(str, paths)), "MOMENTS": str(moments)}
-    for _ in range(MOST_LIVES):
+    for life in range(MOST_LIVES):
         shutil.rmtree(folder, ignore_errors=True)
+        if life > 1:  # the second one has waited until the lock expired, which takes 30 s
+            namespace.kubectl("delete", "lease", f"{demo.name}-lock", "--ignore-not-found")
         process = namespace.playground.lab.start(argv, env=dying if moments else {})
         try:
             demo.wait("the operator", lambda p=process: p.poll() is not None or is_done())
