@@ -18,41 +18,57 @@ import sys
 import time
 from pathlib import Path
 
-from bench.harness import Report, command_line, cost, plain_environment, positive, run, scratch
-from bench.local_cluster import etcdpilot_command
+from bench.encrypted import write_cluster_file
+from bench.harness import (
+    ETCDPILOT,
+    Report,
+    command_line,
+    cost,
+    plain_environment,
+    positive,
+    run,
+    scratch,
+)
+from bench.snapshots import TLS_FILES
+from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.txn import Put
-from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from etcdpilot.testing.local_cluster import LocalCluster
-from tests.local.raw_etcd import RawCluster, found_binaries
+from tests.local.raw_etcd import RawCluster, found_binaries, kill_with_parent
 
 KEYS, WRITERS, PROBES = 5000, 16, 10
 STEADY, STEADY_RATE = 3000, 300  # events that come one by one, which costs most
-NO_FSYNC = "unsafe-no-fsync"
+NO_FSYNC = "--unsafe-no-fsync"
 
 
 def main() -> int:
     parser = command_line(__doc__, rounds=1)
     parser.add_argument("--revisions", type=positive, default=200_000, help="default: 200000")
     options = parser.parse_args()
-    report, etcd = Report(), str(found_binaries()[-1].etcd)
-    with (
-        scratch() as folder,
-        LocalCluster(members=1, etcd=etcd, options={NO_FSYNC: "true"}) as cluster,
-    ):
-        keys = [public_key_of(new_identity())]
-        settings = {"store": str(folder / "store"), "encrypt-to": keys, "stream": True}
-        cluster.file.write_text(f"{cluster.file.read_text()}\nbackup: {json.dumps(settings)}\n")
-        asyncio.run(measure_recorder(report, cluster, folder / "store", options.revisions))
-        asyncio.run(measure_rebuild(report, cluster, folder, options.revisions, options.rounds))
+    report = Report()
+
+    async def measure(folder: Path) -> None:
+        async with without_fsync(folder / "etcd", tls=True) as etcd:
+            files = {name: etcd.folder / file for name, file in TLS_FILES.items()}
+            write_cluster_file(folder, etcd.endpoints[0], files)
+            tls = Tls.from_files(*files.values())
+            async with CoreClient(etcd.endpoints, tls, timeout=120) as client:
+                await measure_recorder(report, client, folder, options.revisions)
+                await measure_rebuild(report, client, folder, options.revisions, options.rounds)
+
+    with scratch() as folder:
+        asyncio.run(measure(folder))
     return report.exit_code
+
+
+def without_fsync(folder: Path, *, tls: bool) -> RawCluster:
+    return RawCluster(found_binaries()[-1], folder, members=1, tls=tls, extra=(NO_FSYNC,))
 
 
 def change(number: int) -> Put:
     return Put(f"/k/{number % KEYS:05d}", f"{number:032d}")
 
 
-async def measure_recorder(report: Report, cluster: LocalCluster, store: Path, total: int) -> None:
+async def measure_recorder(report: Report, client: CoreClient, folder: Path, total: int) -> None:
     async def write(numbers: range, pause: float = 0) -> None:
         for number in numbers:
             await client.kv.put(change(number).key, change(number).value)
@@ -61,7 +77,7 @@ async def measure_recorder(report: Report, cluster: LocalCluster, store: Path, t
     async def delay_of_a_write() -> float:
         revision = (await client.kv.put("/probe", "")).header.revision
         began = time.monotonic()
-        while newest_revision(store) < revision:
+        while newest_revision(folder / "store") < revision:
             assert recorder.poll() is None and time.monotonic() < began + 120
             await asyncio.sleep(0.02)
         return time.monotonic() - began
@@ -69,19 +85,20 @@ async def measure_recorder(report: Report, cluster: LocalCluster, store: Path, t
     async def probe() -> list[float]:
         return [await delay_of_a_write() for _ in range(PROBES)]
 
-    words = etcdpilot_command(cluster, "backup", "stream")
+    words = [*kill_with_parent(), ETCDPILOT, "backup", "stream"]
     steady = min(STEADY, total // 2)
-    with subprocess.Popen(words, env=plain_environment(), stdout=subprocess.DEVNULL) as recorder:
+    with subprocess.Popen(
+        words, cwd=folder, env=plain_environment(), stdout=subprocess.DEVNULL
+    ) as recorder:
         try:
-            async with cluster.client(timeout=120) as client:
-                await delay_of_a_write()
-                start = processor_seconds(recorder.pid)
-                await write(range(steady), 1 / STEADY_RATE)
-                middle = processor_seconds(recorder.pid)
-                writers = (write(range(steady + each, total, WRITERS)) for each in range(WRITERS))
-                delays, *_ = await asyncio.gather(probe(), *writers)
-                delays.append(await delay_of_a_write())
-                end, peak = processor_seconds(recorder.pid), peak_mebibytes(recorder.pid)
+            await delay_of_a_write()
+            start = processor_seconds(recorder.pid)
+            await write(range(steady), 1 / STEADY_RATE)
+            middle = processor_seconds(recorder.pid)
+            writers = (write(range(steady + each, total, WRITERS)) for each in range(WRITERS))
+            delays, *_ = await asyncio.gather(probe(), *writers)
+            delays.append(await delay_of_a_write())
+            end, peak = processor_seconds(recorder.pid), peak_mebibytes(recorder.pid)
         finally:
             recorder.send_signal(signal.SIGTERM)
     report.limit("a write is in the store after", max(delays), 5, "s")
@@ -98,26 +115,21 @@ async def measure_recorder(report: Report, cluster: LocalCluster, store: Path, t
 
 
 async def measure_rebuild(
-    report: Report, cluster: LocalCluster, folder: Path, total: int, rounds: int
+    report: Report, client: CoreClient, folder: Path, total: int, rounds: int
 ) -> None:
     """The command also starts, checks the base and the hash, and reads a key from the result."""
-    words = etcdpilot_command(cluster, "kv", "get", "/probe", "--at", "latest")
-    costs = [cost(words) for _ in range(rounds)]
-    rebuilt = run(
-        etcdpilot_command(cluster, "kv", "get", "/", "--prefix", "--at", "latest", "-o", "json")
-    )
+    words = [ETCDPILOT, "kv", "get", "--at", "latest"]
+    costs = [cost([*words, "/probe"], cwd=folder) for _ in range(rounds)]
+    rebuilt = run([*words, "/", "--prefix", "-o", "json"], cwd=folder)
     report.figure("the rebuild", " ".join(rebuilt.stderr.decode().split()))
-    async with cluster.client(timeout=120) as client:
-        last = (await client.kv.range("/")).header.revision
-        changes = []
-        async with client.watch("/", prefix=True, start_revision=2) as events:
-            async for event in events:
-                changes.append(Put(event.kv.key, event.kv.value))
-                if event.revision == last:
-                    break
-    target = RawCluster(
-        found_binaries()[-1], folder / "replay", members=1, tls=False, extra=(f"--{NO_FSYNC}",)
-    )
+    last = (await client.kv.range("/")).header.revision
+    changes = []
+    async with client.watch("/", prefix=True, start_revision=2) as events:
+        async for event in events:
+            changes.append(Put(event.kv.key, event.kv.value))
+            if event.revision == last:
+                break
+    target = without_fsync(folder / "replay", tls=False)
     async with target, CoreClient(target.endpoints, timeout=120) as replaying:
         await replaying.kv.get("/")
         began = time.perf_counter()

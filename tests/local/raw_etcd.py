@@ -154,7 +154,7 @@ class RawMember:
         with (self.folder / f"{self.name}.log").open("ab") as log:
             self.process = subprocess.Popen(
                 [
-                    *_kill_with_parent(),
+                    *kill_with_parent(),
                     str(self.binaries.etcd),
                     *self._flags(initial_cluster, state),
                     *self.extra,
@@ -317,7 +317,7 @@ class RawCluster:
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
-def _kill_with_parent() -> tuple[str, ...]:
+def kill_with_parent() -> tuple[str, ...]:
     """Words before a command that make the kernel kill it when this process ends.
 
     `preexec_fn` could do the same, but it runs Python code between fork and exec. That has crashed

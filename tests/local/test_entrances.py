@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from tests.local.commands import Folder
-from tests.local.raw_etcd import RawCluster, _kill_with_parent, free_ports, usual_binaries
+from tests.local.raw_etcd import RawCluster, kill_with_parent, free_ports, usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(180), pytest.mark.asyncio(loop_scope="module")]
 ETCD = usual_binaries()[-1]
@@ -101,7 +101,7 @@ def in_front(kind, cluster):
     if kind == "grpc-proxy":
         words += ["--advertise-client-url", address, "--data-dir", str(cluster.folder / "proxy")]
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-    with subprocess.Popen([*_kill_with_parent(), ETCD.etcd, *words], **quiet) as process:
+    with subprocess.Popen([*kill_with_parent(), ETCD.etcd, *words], **quiet) as process:
         try:
             yield "--endpoints", f"http://{address}"
         finally:

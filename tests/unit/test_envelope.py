@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from etcdpilot.backups.keyring import KEY_FILES, Keyring
 from etcdpilot.backups.signing import authenticity_of
+from etcdpilot.files import write_behind
 from etcdpilot.libs.envelope.keys import identities_in, new_identity, plain_recipient, public_key_of
 from etcdpilot.libs.envelope.signatures import is_signed_by, new_signing_key, sign
 from etcdpilot.libs.envelope.streams import NotOpened, WrongKey, seal, sealed, unseal, unsealed
@@ -31,8 +32,30 @@ def test_what_is_sealed_in_pieces_comes_back(size: int) -> None:
         (content[at : at + 70_000] for at in range(0, len(content), 70_000)), stored.append, PUBLIC
     )
     unseal(stored, opened.append, IDENTITIES)
-    assert b"".join(opened) == content and sum(map(len, stored)) < size * 1.01 + 1000
+    assert b"".join(opened) == content and sum(map(len, stored)) < size * 1.01 + 10_000
     assert max(map(len, opened)) <= 1 << 20
+
+
+def test_text_after_random_values_is_compressed_well_again() -> None:
+    text = b"".join(b'{"name": "pod-%d", "phase": "Running"}' % each for each in range(2000))
+    noise, stored = random.Random(1).randbytes(1000), []
+    seal([noise, *[text] * 80], stored.append, PUBLIC)
+    assert sum(map(len, stored)) < 80 * len(text) / 4
+
+
+def test_a_flush_that_fails_in_the_background_is_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def failing(descriptor: int) -> None:
+        raise OSError(errno.EIO, "Input/output error")
+
+    monkeypatch.setattr(write_behind, "FLUSH_EVERY", 1)
+    monkeypatch.setattr(write_behind.os, "fsync", failing)
+    with (tmp_path / "file").open("wb") as opened:
+        file = write_behind.FlushedFile(opened.fileno())
+        file.write([b"x"])
+        with pytest.raises(OSError, match="Input/output"):
+            file.finish()
 
 
 def test_every_changed_or_missing_byte_is_noticed() -> None:

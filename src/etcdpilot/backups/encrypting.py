@@ -60,7 +60,10 @@ class Drafts:
             file.write([piece])
 
         try:
-            seal(self._pieces(arrival), write, self.sealing.recipients)
+            try:
+                seal(self._pieces(arrival), write, self.sealing.recipients)
+            finally:
+                file.finish()
         except OSError as error:
             raise not_written(self.stored.path, error) from None
         self.encryption = Encryption(file.size, digest.hexdigest(), self.sealing.recipients)

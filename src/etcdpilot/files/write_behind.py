@@ -6,27 +6,39 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
 from types import TracebackType
 
 PIECE = 4 << 20
 # A member may share the disk. Its WAL fsync would wait behind one large flush at the end.
-FLUSH_EVERY = 64 << 20
+FLUSH_EVERY = 32 << 20
 MOST_BUFFERS = 512  # of one writev; the system allows 1024
 
 
 class FlushedFile:
-    """Appends, and flushes now and then. A file that `is_temporary` may never reach the disk."""
+    """Appends, and flushes now and then in another thread, while the writing goes on. `finish`
+    must be called. A file that `is_temporary` may never reach the disk."""
 
     def __init__(self, descriptor: int, *, is_temporary: bool = False) -> None:
         self._descriptor, self._is_temporary = descriptor, is_temporary
         self.size = self._flushed = 0
+        self._flusher = ThreadPoolExecutor(1)
+        self._flushing: Future[None] | None = None
 
     def write(self, piece: list[bytes]) -> None:
         _write_all(self._descriptor, piece)
         self.size += sum(map(len, piece))
         if not self._is_temporary and self.size - self._flushed >= FLUSH_EVERY:
-            os.fsync(self._descriptor)
+            if self._flushing is not None:
+                self._flushing.result()
+            self._flushing = self._flusher.submit(os.fsync, self._descriptor)
             self._flushed = self.size
+
+    def finish(self) -> None:
+        """Raises the error of the last flush, which a later one would not report again."""
+        self._flusher.shutdown()
+        if self._flushing is not None:
+            self._flushing.result()
 
 
 class WriteBehind:
@@ -60,9 +72,12 @@ class WriteBehind:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        if error is None:
-            await self._write_gathered()
-        await self._wait_for_writing()
+        try:
+            if error is None:
+                await self._write_gathered()
+            await self._wait_for_writing()
+        finally:
+            await asyncio.to_thread(self._file.finish)
 
     async def write(self, chunk: bytes) -> None:
         self._gathered.append(chunk)

@@ -36,6 +36,8 @@ A_SEGMENT = 2 << 20  # so much is written without waiting
 MOST_MARKS = 600
 CALL_SECONDS, PAUSE_SECONDS = 2.0, 0.2
 FIRST_PATIENCE, LONGEST_PATIENCE = 1.5, 60.0  # for a watch that sends nothing, but is behind
+# Waking up costs more than an event does. So a watch that was idle lets the next ones gather.
+WAS_IDLE, GATHER_SECONDS = 0.001, 0.1
 MOST_HOLES = 3  # each is tried again with another member
 ASKED_AT_ONCE, TTL_SECONDS = 32, 60.0
 
@@ -104,10 +106,11 @@ class Follower:
         """Returns when it should begin again. It begins with the revision that it has already: at
         the revision of a compaction, some releases leave out events without an error."""
         events: list[pb.Event] = []
-        was_late = False
+        was_late, asked_at = False, monotonic()
         async with aclosing(answers_from(self._client, self.last, fragments=fragments)) as answers:
             async for answer in answers:
                 self._heard_at = monotonic()
+                has_waited = self._heard_at - asked_at > WAS_IDLE
                 self.require_same(answer.header)
                 arrived = answer.events
                 first = arrived[0].kv.mod_revision
@@ -128,6 +131,9 @@ class Follower:
                 events = []
                 if fragments and self.last >= answer.header.revision:
                     return
+                if has_waited and self.last >= self.newest:
+                    await asyncio.sleep(GATHER_SECONDS)
+                asked_at = monotonic()
 
     async def _take(self, events: Sequence[pb.Event]) -> bool:
         """All events of one revision. False if the watch must begin again."""

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import io
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from typing import Any
 
 import pyrage
@@ -20,6 +22,9 @@ PIECE = 1 << 20
 # The positive levels need twice the time for values that are compressed or encrypted already, and
 # would not keep up with a snapshot.
 STREAM_LEVEL = -1
+# If a piece keeps three quarters of its size, the next ones lose little more than their runs of
+# zeros, in half of the time.
+HOPELESS, QUICK_LEVEL, QUICK_PIECES = 0.75, -50, 7
 Write = Callable[[bytes], object]
 
 
@@ -92,16 +97,33 @@ def _pump(through: Callable[[Any, Any], object], pieces: Iterable[bytes], write:
 
 
 def seal(pieces: Iterable[bytes], write: Write, recipients: Sequence[str]) -> None:
-    """Compress, then encrypt."""
+    """Compress, then encrypt. Each piece becomes a frame of zstd, so it should be large."""
     keys = recipients_of(recipients)
-    _pump(lambda source, sink: pyrage.encrypt_io(source, sink, keys), _compressed(pieces), write)
+    with closing(_one_ahead(_compressed(pieces))) as frames:
+        _pump(lambda source, sink: pyrage.encrypt_io(source, sink, keys), frames, write)
 
 
 def _compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    compressor = zstd.ZstdCompressor(STREAM_LEVEL)
+    usual, quick = map(zstd.ZstdCompressor, (STREAM_LEVEL, QUICK_LEVEL))
+    frame, quick_left = b"", 0
     for piece in pieces:
-        yield compressor.compress(piece)
-    yield compressor.flush()
+        frame = (quick if quick_left else usual).compress(piece, usual.FLUSH_FRAME)
+        if quick_left:
+            quick_left -= 1
+        elif len(frame) > HOPELESS * len(piece):
+            quick_left = QUICK_PIECES
+        yield frame
+    if not frame:
+        yield usual.flush()
+
+
+def _one_ahead(pieces: Iterator[bytes]) -> Generator[bytes, None, None]:
+    """Another thread makes the next piece meanwhile."""
+    with ThreadPoolExecutor(1) as pool:
+        coming = pool.submit(next, pieces, None)
+        while (piece := coming.result()) is not None:
+            coming = pool.submit(next, pieces, None)
+            yield piece
 
 
 def decrypt(pieces: Iterable[bytes], write: Write, identities: Sequence[AgeIdentity]) -> None:
@@ -126,14 +148,19 @@ def unseal(pieces: Iterable[bytes], write: Write, identities: Sequence[AgeIdenti
     decompressor = zstd.ZstdDecompressor()
 
     def decompress(piece: bytes) -> None:
-        write(decompressor.decompress(piece, PIECE))
-        while not (decompressor.needs_input or decompressor.eof):
-            write(decompressor.decompress(b"", PIECE))
+        nonlocal decompressor
+        while piece:
+            if decompressor.eof:
+                decompressor = zstd.ZstdDecompressor()
+            write(decompressor.decompress(piece, PIECE))
+            while not (decompressor.needs_input or decompressor.eof):
+                write(decompressor.decompress(b"", PIECE))
+            piece = decompressor.unused_data
 
     try:
         decrypt(pieces, decompress, identities)
-    except (zstd.ZstdError, EOFError) as error:
-        raise NotOpened(f"it does not contain one frame of zstd ({error})") from None
+    except zstd.ZstdError as error:
+        raise NotOpened(f"its content is not in the format of zstd ({error})") from None
     if not decompressor.eof:
         raise NotOpened("the end of its content is missing")
 
