@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from tests.local.commands import Folder
-from tests.local.raw_etcd import RawCluster, kill_with_parent, free_ports, usual_binaries
+from tests.local.raw_etcd import RawCluster, free_ports, kill_with_parent, usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(180), pytest.mark.asyncio(loop_scope="module")]
 ETCD = usual_binaries()[-1]

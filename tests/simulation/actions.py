@@ -1,7 +1,10 @@
 """What each drawn action means in the present state: a command line, an edit, or a fault."""
 
+import os
+import re
 import shlex
 
+from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun
 from tests.simulation import in_pods
@@ -23,6 +26,8 @@ def prepare(user, action):
     if action.name in (*FAULTS, *in_pods.FAULTS):
         fault(user, action.name, action.pick)
         return None
+    if action.name == "encrypt":
+        return encrypt(user, action.pick)
     if action.name.startswith("edit "):
         return edit(user, action.name.split()[1], action.pick) and "apply"
     arguments = arguments_of(user, action.name, action.pick)
@@ -72,7 +77,8 @@ def arguments_of(user, command, pick):
         case "backup schedule":
             return "--on-members --remove" if option == 3 else "daily --on-members"
         case "restore":
-            return "latest"
+            is_recorded = option and any(site.home.glob("backups/*.stream"))
+            return ("--at latest", "--at 20s")[option == 3] if is_recorded else "latest"
         case "recover quorum" | "recover data":
             lost = (each for each in members if not user.world.machines[each["host"]].is_on)
             return " ".join(f"--lost {each['name']}" for each in lost)
@@ -178,6 +184,23 @@ def edit(user, subject, pick):
                 return None
     user.say(what)
     return True
+
+
+def encrypt(user, pick):
+    """As the manual says. The second time, the user drops the key in the state directory."""
+    site, key = user.site, user.site.home / "recovery.key"
+    with site.editing() as document:
+        backup = document["backup"]
+        if "encrypt-to" in backup:
+            backup["local-key"] = False
+        backup["encrypt-to"] = [public_key_of(key.read_text())]
+        if pick % 2:
+            backup["copy"] = f"file://{site.home}/copies"
+    os.environ["ETCDPILOT_DECRYPT_WITH"] = str(key)
+    user.say(f"sets backup to {backup}")
+    if signers := re.search(r"signed-by: \[(.*)\]", user.type("backup save").text):
+        with site.editing() as document:
+            document["backup"]["signed-by"] = signers[1].split(", ")
 
 
 def fault(user, name, pick):

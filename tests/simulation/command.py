@@ -10,6 +10,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 from tests.simulation import drawing
+from tests.simulation.protecting import protected
 from tests.simulation.sequence import FAILED, live, shrink, story
 from tests.simulation.site import open_site
 
@@ -28,7 +29,12 @@ def asked():
     parser.add_argument(
         "--second-machine", action="store_true", help="in all sequences, not a third"
     )
+    parser.add_argument("--protected", action="store_true", help="with encryption and the recorder")
     return parser.parse_args()
+
+
+def draw_protected(draw, seed):
+    return protected(draw(seed), seed)
 
 
 def run_share(draw, seeds):
@@ -74,6 +80,7 @@ def print_counts(counts):
 def command(options):
     """Returns the exit code."""
     draw = partial(drawing.draw, only_pods=options.pods, second=options.second_machine)
+    draw = partial(draw_protected, draw) if options.protected else draw
     if options.runs == 1:
         text, ending = shrunk_story(draw, options.seed)
         print(text)

@@ -49,6 +49,7 @@ LOOKING = (
     *("backup list", "upkeep status"),
 )
 
+PROTECTING = ("backup stream",)  # see protecting.py
 BEFORE_THE_FIRST_ACTION = ("adopt", "state new-key")
 LEFT_OUT = {
     "it changes no cluster and no state directory": (
@@ -59,7 +60,7 @@ LEFT_OUT = {
     ),
     "it reads and writes keys like any client": ("kv", "ctl", "check perf"),
     "it runs programs on this machine or measures real hosts": (
-        *("backup drill", "backup stream", "upkeep install", "check hosts"),
+        *("backup drill", "upkeep install", "check hosts"),
     ),
     "it needs a real API server, and carries out the plans of drawn commands": ("operator",),
     "it serves a browser, and carries out the plans of drawn commands": ("dashboard",),

@@ -27,6 +27,7 @@ from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.kube import forwarding, opening
 from etcdpilot.libs.salvage import salvaging
+from etcdpilot.libs.snapshot import extending
 from etcdpilot.model import member_refs
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.etcd.v2_api import V2Store
@@ -46,6 +47,7 @@ from tests.simulation.world.network import Network
 from tests.simulation.world.patroni import PatroniHost
 from tests.simulation.world.salvage import position_of, salvaged
 from tests.simulation.world.time import EPOCH, InlineThread, VirtualLoop
+from tests.simulation.world.watching import extended
 
 LONGEST_PAUSE = 8.0
 # Their results are kept, only for speed: they depend on nothing but their arguments.
@@ -110,6 +112,8 @@ def of_etcdpilot(stage):
         found_members.start_evidence: start_evidence,
         # A simulated database contains its whole log, and a binary is a text with its release.
         salvaging.salvage: salvaged,
+        extending.write_extended: lambda *given: extended(stage.world, *given),
+        time.monotonic: lambda: stage.world.seconds,
         wal_extent.log_end: lambda wal: LogEnd(*position_of(wal.parent / "snap/db"), True),
         local_binaries.version_of: lambda binary: Version.parse(binary.read_text()),
         install.hash_in_advance: lambda directory: None,

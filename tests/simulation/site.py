@@ -77,6 +77,7 @@ class Site:
         return ()
 
     def begin(self, variant, seed):
+        os.environ.pop("ETCDPILOT_DECRYPT_WITH", None)
         self.variant = variant
         kind = Variant(**vars(variant) | {"selection": "directory"})
         if kind not in self.built:

@@ -121,6 +121,10 @@ class EtcdApi(AuthApi):
         self.world.lease_ends[request.id] = self.world.seconds + seconds
         return {"id": request.id, "ttl": seconds}
 
+    def lease_time_to_live(self, request):
+        seconds = self.store.leases.get(request.id, 0)
+        return {"id": request.id, "ttl": seconds or -1, "granted_ttl": seconds}
+
     def lease_revoke(self, request):
         if request.id not in self.store.leases:
             raise refusal("NOT_FOUND", "requested lease not found")

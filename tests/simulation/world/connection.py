@@ -8,12 +8,13 @@ import grpc.aio
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.connection_problems import not_sent
 from etcdpilot.etcd.errors import TlsProblem
-from etcdpilot.etcd.methods import LEASE_KEEP_ALIVE, CallKind
+from etcdpilot.etcd.methods import LEASE_KEEP_ALIVE, WATCH, CallKind
 from etcdpilot.model.reports.handshakes import HandshakeOutcome as Outcome
 from tests.simulation.world.api import EtcdApi
 from tests.simulation.world.calls import refusal
 from tests.simulation.world.host import NotSimulated
 from tests.simulation.world.tls import Party
+from tests.simulation.world.watching import WatchStream
 
 PROBLEMS = {
     Outcome.WRONG_AUTHORITY: TlsProblem.WRONG_AUTHORITY,
@@ -63,8 +64,11 @@ class MemoryConnection:
     def answer(self, method, request, metadata):
         if not self.is_ready:
             raise refusal("UNAVAILABLE", "Socket closed", prefix="")
-        user = self.party.common_name if self.party.certificate else ""
-        return EtcdApi(self.world, self.process, user, dict(metadata)).answer(method, request)
+        return EtcdApi(self.world, self.process, self.user, dict(metadata)).answer(method, request)
+
+    @property
+    def user(self):
+        return self.party.common_name if self.party.certificate else ""
 
     def stub(self, method):
         async def call(request, timeout, metadata):
@@ -76,6 +80,8 @@ class MemoryConnection:
 
         if method is LEASE_KEEP_ALIVE:
             return lambda metadata: KeepAliveStream(self, metadata)
+        if method is WATCH:
+            return lambda metadata: WatchStream(self, metadata)
         if method.kind is not CallKind.UNARY:
             raise NotSimulated(method.name)
         return call

@@ -1,13 +1,14 @@
 """Virtual time, and an event loop that skips every wait."""
 
 import asyncio
+import signal
 import socket
 from collections import deque
 from datetime import UTC, datetime
 from ipaddress import ip_address
 
 EPOCH = datetime(2030, 1, 7, 2, tzinfo=UTC).timestamp()
-LONGEST_COMMAND = 3600.0  # seconds
+LONGEST_COMMAND, UNTIL_STOPPED = 3600.0, 8.0  # seconds
 
 
 class Endless(BaseException):
@@ -61,6 +62,11 @@ class VirtualLoop(asyncio.BaseEventLoop):
             future.set_result(function(*arguments))
         except Exception as error:
             future.set_exception(error)
+
+    def add_signal_handler(self, number, handler):
+        """The user ends a command that would run for ever."""
+        if number == signal.SIGTERM:
+            self.call_later(UNTIL_STOPPED, handler)
 
     def _process_events(self, events):
         pass

@@ -37,6 +37,7 @@ class World:
         self.lease_ends = {}
         self.tokens = {}  # the user, and the processes that know it
         self.databases = {}  # by their SHA-256: the store, and where it came from
+        self.watched = {}  # stores, by the revision at which a watch has seen them
         self.is_paused = False  # the failover of Patroni
         self.kubernetes = None
         self.promises = Promises()

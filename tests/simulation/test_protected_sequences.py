@@ -1,0 +1,27 @@
+"""Random sequences with encryption and the recorder. `lab/simulate --protected` runs more."""
+
+import pytest
+
+from tests.simulation.actions import encrypt
+from tests.simulation.drawing import draw
+from tests.simulation.health import why_unhealthy
+from tests.simulation.protecting import protected
+from tests.simulation.sequence import FAILED, live, shrink, story
+from tests.simulation.world.world import CLIENT_KEY
+
+
+def test_the_last_recorded_write_is_restored(begin):
+    user = begin()
+    encrypt(user, 1)
+    assert "Recording from" in user.type("backup stream").text
+    last = user.world.leader.store.keys[CLIENT_KEY].mod_revision
+    assert f"prod at revision {last}:" in user.type("restore --at latest").text
+    assert user.results[-1].code == 0 and why_unhealthy(user) == ""
+
+
+@pytest.mark.timeout(900)
+def test_the_advice_still_leads_to_a_healthy_cluster(site):
+    for seed in range(1, 9):
+        sequence = protected(draw(seed), seed)
+        if (run := live(site, sequence)).ending == FAILED:
+            pytest.fail(story(seed, *shrink(site, sequence, run)), pytrace=False)
