@@ -29,6 +29,9 @@ if TYPE_CHECKING:
 POD_NAME = re.compile(r"(?P<pod>[^.]+)\.[^.]+\.(?P<namespace>[^.]+)\.svc(\..*)?")
 PIECE = 1 << 17
 MOMENT, SHORT_MOMENT = 0.5, 0.2  # seconds
+# For a TLS handshake with the API server, and another with the kubelet. A busy API server gets
+# several times as long as it has needed so far, so that members do not look unreachable.
+OPENING_SECONDS, LONGEST_OPENING, OPENING_MARGIN = 3.0, 15.0, 5
 
 
 @contextmanager
@@ -62,12 +65,11 @@ def forward_into(api: KubeApi, namespace: str) -> None:
 class PodRoutes:
     """The `Detour` to the pods of a namespace. It leaves other hosts to the one before it."""
 
-    opening_seconds = 3.0  # a TLS handshake with the API server, and another with the kubelet
-
     def __init__(
         self, api: KubeApi, namespace: str, pods: Mapping[str, str], certified: Mapping[str, str]
     ) -> None:
         self.api, self.namespace, self._pods, self._certified = api, namespace, pods, certified
+        self.opening_seconds = OPENING_SECONDS
         self._listens: dict[tuple[str, int], bool] = {}  # as the last connection has shown
         self._listeners: dict[tuple[str, int], asyncio.Server] = {}
         self._relays: set[asyncio.Future[None]] = set()
@@ -102,12 +104,15 @@ class PodRoutes:
             return int(self._listeners[pod, port].sockets[0].getsockname()[1])
 
     async def _open(self, pod: str, port: int) -> NotingStream:
+        began = time.monotonic()
         try:
             stream = await self.api.forward(self.namespace, pod, port)
         except EtcdpilotError as error:
             # A refusal on the way must not be taken for one by the member.
             why = re.sub("(?i)connection refused", "no connection", error.why).rstrip(".")
             raise ConnectionAbortedError(f"the forward to its pod fails: {why}") from None
+        needed = min(OPENING_MARGIN * (time.monotonic() - began), LONGEST_OPENING)
+        self.opening_seconds = max(self.opening_seconds, needed)
         return NotingStream(stream, partial(self._listens.__setitem__, (pod, port)))
 
     async def _socket(self, pod: str, port: int) -> socket.socket:

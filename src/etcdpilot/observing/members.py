@@ -114,7 +114,8 @@ async def reconsider_avoided(connection: ClusterConnection) -> None:
 def time_to_answer(connection: ClusterConnection, patience: float) -> float:
     """Distant members get more time, and those that have to check a password first."""
     login = LOGIN_SECONDS if connection.user else 0.0
-    return min(patience + login + CROSSINGS * connection.distance, LONGEST_SECONDS)
+    longest = LONGEST_SECONDS + opening_seconds()
+    return min(patience + login + CROSSINGS * connection.distance, longest)
 
 
 async def redetect_schemes(connection: ClusterConnection, names: Set[str], within: float) -> bool:

@@ -1,0 +1,32 @@
+"""Forwarded ports, with an API server that is slow."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from etcdpilot.etcd import dialing
+from etcdpilot.kube import forwarding
+
+
+class SlowApi:
+    inside = False
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds, self.now = seconds, 0.0
+
+    async def forward(self, namespace, pod, port):
+        self.now += self.seconds
+        return SimpleNamespace(read=asyncio.Event().wait, close=lambda: asyncio.sleep(0))
+
+
+@pytest.mark.parametrize(("needs", "gets"), [(0.1, 3), (2, 10), (60, 15)])
+async def test_members_get_the_time_that_the_api_server_needs(monkeypatch, needs, gets):
+    api = SlowApi(needs)
+    monkeypatch.setattr(forwarding, "time", SimpleNamespace(monotonic=lambda: api.now))
+    with forwarding.through_pods(api, "n"):
+        forwarded = dialing.DETOURS[-1].socket_to("etcd-0.etcd.n.svc", 2379, for_http=False)
+        (await asyncio.wrap_future(forwarded)).close()
+        assert dialing.opening_seconds() == gets
