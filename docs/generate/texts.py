@@ -8,7 +8,7 @@ VARIABLES = {
     "ETCDPILOT_OUTPUT": "`human` or `json`, as `-o`.",
     "ETCDPILOT_FORMER_NAMES": "With `1`, JSON output names steps and events as commit 804df4f did, such as "
     "`MakeAuthorities` for `CreateAuthorities`, and `stale` for `planbecamestale`.",
-    "ETCDPILOT_ETCD": "Path of the etcd binary for new clusters on this machine, like the option `--etcd` of `etcdpilot up`.",
+    "ETCDPILOT_ETCD": "Path of the etcd binary for new clusters on this machine, like the option `--etcd-dir` of `etcdpilot up`.",
     "ETCDPILOT_ARCHIVE": "Address or path of the archive from which etcdpilot gets etcd, instead of etcd's official "
     "one. `{version}` and `{arch}` are filled in. The archive's SHA-256 may follow as `#sha256=…`.",
     "ETCDPILOT_BACKUPS": "Where backups are, as `--to` and `--from` of `etcdpilot backup`.",
@@ -72,7 +72,7 @@ VARIABLES = {
 
 EXIT_CODES = {
     0: "Done, or healthy.",
-    1: "`status`, `health` and other commands that check something: a check failed. A change: its steps are done, "
+    1: "`status`, `doctor` and other commands that check something: a check failed. A change: its steps are done, "
     "but the cluster is not healthy yet, for example because a member was down before. "
     "`recover data PATH`: the snapshot is written, but may lack something.",
     2: "The cluster file or the command line is wrong. Nothing was changed.",

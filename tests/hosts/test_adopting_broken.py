@@ -199,7 +199,7 @@ def test_a_missing_host_is_replaced_and_does_no_harm_when_it_returns(
     site.hosts[2].power_cut()
     until(lambda: site.etcdctl("put a b"), 60)
     (replacement,) = site.adopt()
-    assert replacement == ["member", "replace", "etcd3", "--host", "HOST"]
+    assert replacement == ["member", "replace", "etcd3", "HOST"]
     site.follow([*replacement[:-1], spare.address])
     site.hosts[2].start_booting()
     until(lambda: site.hosts[2].runs("sshd"), 60)

@@ -65,7 +65,7 @@ def test_with_restart_always_systemd_does_not_start_a_removed_member_again(site:
 def test_a_member_whose_machine_is_gone_is_replaced_on_another(site: Site) -> None:
     make_unusual(site.lab.hosts)
     site.member("etcd-1").power_cut()
-    site.run("member", "replace", "etcd-1", "--host", site.lab.hosts[4].address, "--yes")
+    site.run("member", "replace", "etcd-1", site.lab.hosts[4].address, "--yes")
     assert set(states(site).values()) == {"voting"} and len(states(site)) == 3
     assert site.healthy()
     assert site.ctl("get", "kept", "--print-value-only") == "from the beginning\n"

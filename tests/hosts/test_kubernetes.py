@@ -61,7 +61,7 @@ def test_api_servers_follow_changes_of_members_users_and_authorities_one_after_t
     until(lambda: all(is_ready(host) for host in servers), 60)
     with in_use(three_hosts, servers):
         before = {host: host.read(file) for host, file in files.items()}
-        replaced = site.run("member", "replace", "etcd-2", "--host", spare.address, "--yes")
+        replaced = site.run("member", "replace", "etcd-2", spare.address, "--yes")
         assert updates(replaced.stdout) == 2
         for host, file in files.items():
             assert spare.address in host.read(file) != before[host]

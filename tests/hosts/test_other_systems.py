@@ -105,7 +105,7 @@ def test_the_whole_life_cycle_on_unusual_hosts_with_a_read_only_usr(five_hosts, 
     site.edit(("bin: /usr/local/bin", "bin: /opt/bin")).apply()
     site.ctl("put", "kept", "before the backup")
     site.run("member", "add", "etcd-3", hosts[3].address, "--yes")
-    site.run("member", "replace", "etcd-1", "--host", hosts[4].address, "--yes")
+    site.run("member", "replace", "etcd-1", hosts[4].address, "--yes")
     site.run("member", "remove", "etcd-3", "--yes")
     site.run("restart", "--yes")
     newer = next(each for each in all_versions() if each.version == "3.5.35")

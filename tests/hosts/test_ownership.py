@@ -209,8 +209,8 @@ def test_the_hosts_of_removed_members_can_be_used_by_another_cluster(
     until(lambda: third.show("etcd", "ActiveState") == "inactive", 60)
     other = Site(site.lab, tmp_path / "other", name="other").init(third.address)
     said = other.apply(code=3)
-    assert f"etcdpilot destroy prod --host {third.address}" in said, said
-    other.run("destroy", "prod", "--host", third.address, "--yes-i-mean", third.address)
+    assert f"etcdpilot destroy prod --only-host {third.address}" in said, said
+    other.run("destroy", "prod", "--only-host", third.address, "--yes-i-mean", third.address)
     assert left_over(third) == ""
     assert {each.name for each in other.folder.iterdir()} <= {"cluster.yaml"}
     # If the host is on, `member remove` frees it, and also removes the backup timer.
@@ -241,7 +241,7 @@ def test_the_printed_command_frees_the_host_of_a_former_member(site: Site) -> No
 
     def free(said: str) -> None:
         assert f"--host {host.address}" in said
-        words = ("destroy", "--host", host.address, "--yes-i-mean", host.address)
+        words = ("destroy", "--only-host", host.address, "--yes-i-mean", host.address)
         until(lambda: site.run(*words, code=None).returncode == 0, 30)
         assert left_over(host) == ""
 

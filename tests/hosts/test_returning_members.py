@@ -31,7 +31,7 @@ def test_apply_stops_an_old_majority_also_on_a_host_that_has_left_the_cluster_fi
     for host in hosts[1:]:
         host.unplug()
     site.run("recover", "quorum", "--lost", replaced, "--lost", waiting, "--yes-i-mean", "prod")
-    site.run("member", "replace", replaced, "--host", spare.address, "--yes", code=None)
+    site.run("member", "replace", replaced, spare.address, "--yes", code=None)
     if other == "removed":  # then no change is open, and neither host is in the cluster file
         site.run("member", "remove", waiting, "--yes")
     for host in hosts[1:]:

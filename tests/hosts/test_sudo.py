@@ -17,7 +17,7 @@ cd ~/prod
 etcdpilot="$1"; shift
 "$etcdpilot" init "$@" > cluster.yaml
 "$etcdpilot" apply --yes
-echo y | script -qec "$etcdpilot backup schedule daily --keep 14d" /dev/null
+echo y | script -qec "$etcdpilot backup schedule daily --keep-daily 14" /dev/null
 sudo systemctl start etcdpilot-backup-prod.service
 "$etcdpilot" status
 "$etcdpilot" destroy --yes-i-mean prod

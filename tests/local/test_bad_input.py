@@ -75,7 +75,7 @@ def test_a_binary_that_is_not_etcd_is_refused_before_anything_is_written(folder:
     refused = folder.run("up", "--etcd", "" if kind == "empty" else str(file), code=2)
     whys = ("no etcd at",) if kind in ("missing", "empty") else ("is not etcd", "cannot be run")
     assert any(why in refused.err for why in whys)
-    assert "Give --etcd the path of an etcd binary" in refused.err
+    assert "Give --etcd-dir the directory of an etcd binary" in refused.err
     assert "Errno" not in refused.err
     assert not (folder.path / ".etcdpilot").exists()
 

@@ -80,7 +80,7 @@ async def without_the_history(user: User, finding: Finding) -> None:
     """The first command allows writes again, and asks whether the history may go."""
     (recover,) = runnable(finding)
     asked = await user.agrees_to(recover[1:])
-    assert "--keep-revisions 0" in asked.err
+    assert "--keep-history 0" in asked.err
     await succeeds(user, [*recover, "--keep-revisions", "0"])
 
 

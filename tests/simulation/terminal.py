@@ -38,7 +38,7 @@ class Keyboard:
         question = self.screen.getvalue().rpartition("\n")[2]
         answer = CLUSTER if "name of the cluster" in question else "y"
         if "address of the host" in question:
-            answer = sys.argv[sys.argv.index("--host") + 1]
+            answer = sys.argv[sys.argv.index("--only-host") + 1]
         self.screen.write(f"{answer}\n")
         return f"{answer}\n"
 

@@ -14,7 +14,7 @@ def test_a_destruction_is_finished_without_most_hosts(begin):
     user.type("destroy")
     fault(user, "lose", 2)
     [suggested] = followable(user, user.type("apply"))
-    assert suggested == ("destroy", "--gone", "etcd-0", "--gone", "etcd-2")
+    assert suggested == ("destroy", "--lost", "etcd-0", "--lost", "etcd-2")
     assert user.type_literally(suggested).code == 0
 
 
@@ -37,7 +37,7 @@ def test_a_full_database_is_repaired_while_a_member_joins(begin):
 def test_a_host_that_a_destruction_has_left_behind_is_freed_for_the_next_cluster(begin):
     user = begin(tls="given")
     fault(user, "lose", 0)
-    user.type("destroy --gone etcd-0")
+    user.type("destroy --lost etcd-0")
     settle(user)
     assert why_unhealthy(user) == ""
 
@@ -55,7 +55,7 @@ def test_a_restore_names_the_former_host_on_which_an_old_member_runs(begin):
     with user.site.editing() as document:
         document["members"][0]["host"] = HOSTS[3]
     freeing, again = followable(user, user.type("restore latest"))
-    assert freeing == ("destroy", "--host", HOSTS[0])
+    assert freeing == ("destroy", "--only-host", HOSTS[0])
     assert [user.type_literally(words).code for words in (freeing, again)] == [0, 0]
 
 
@@ -117,7 +117,7 @@ def test_the_next_cluster_resumes_the_failover_that_a_destroyed_one_has_paused(b
 
 def test_the_only_member_is_replaced_after_its_successor_has_lost_its_data(begin):
     user = begin(members=1)
-    user.type(f"member replace etcd-0 --host {HOSTS[1]}", killed_at="start etcd-0")
+    user.type(f"member replace etcd-0 {HOSTS[1]}", killed_at="start etcd-0")
     fault(user, "wipe", 0)
     user.type("down")
     assert user.type("apply").code == 0
@@ -139,9 +139,9 @@ def test_of_two_lost_members_of_an_external_cluster_one_leaves_before_the_other_
 
 def test_an_outdated_peer_url_is_corrected_while_another_member_is_down(begin):
     user = begin(origin="external", tls="off", selection="--endpoints")
-    user.type(f"member update etcd-0 --host {HOSTS[3]}")
+    user.type(f"member update etcd-0 {HOSTS[3]}")
     fault(user, "wipe", 1)
-    assert user.type(f"member update etcd-0 --host {HOSTS[4]}").code == 3
+    assert user.type(f"member update etcd-0 {HOSTS[4]}").code == 3
     settle(user)
     assert why_unhealthy(user) == ""
 
@@ -161,8 +161,8 @@ def test_an_old_cluster_on_hosts_that_were_left_behind_is_stopped(begin):
     fault(user, "lose", 0)
     fault(user, "lose", 2)
     user.type("recover quorum --lost etcd-0 --lost etcd-2")
-    user.type(f"member replace etcd-0 --host {HOSTS[3]}")
-    user.type(f"member replace etcd-2 --host {HOSTS[4]}")
+    user.type(f"member replace etcd-0 {HOSTS[3]}")
+    user.type(f"member replace etcd-2 {HOSTS[4]}")
     settle(user)
     assert why_unhealthy(user) == ""
     assert not {HOSTS[0], HOSTS[2]} & {each.machine.address for each in user.world.processes}
@@ -191,7 +191,7 @@ def test_the_only_member_is_not_replaced_in_the_middle_of_a_change_to_http(begin
     document = user.site.read()
     user.site.write(document | {"tls": {"mode": "off"}})
     user.type("apply", killed_at="configure etcd-0")
-    assert user.type(f"member replace etcd-0 --host {HOSTS[1]}").code == 3
+    assert user.type(f"member replace etcd-0 {HOSTS[1]}").code == 3
     settle(user)
     assert why_unhealthy(user) == ""
 
@@ -203,13 +203,13 @@ def test_a_member_that_is_to_be_replaced_on_its_host_is_defragmented_too(begin):
     fault(user, "stop", 0)
     user.type("member replace etcd-1")
     assert "retire" in user.members[1]
-    user.type("recover nospace --keep-revisions 0")
+    user.type("recover nospace --keep-history 0")
     assert not any(each.store.is_full for each in user.world.processes)
 
 
 def test_a_change_to_http_is_taken_back_for_a_replacement_that_has_begun(begin):
     user = begin()
-    user.type(f"member replace etcd-1 --host {HOSTS[3]}", killed_at="start etcd-1")
+    user.type(f"member replace etcd-1 {HOSTS[3]}", killed_at="start etcd-1")
     user.site.write(user.site.read() | {"tls": {"mode": "off"}})
     settle(user)
     assert why_unhealthy(user) == ""
@@ -220,7 +220,7 @@ def test_one_of_two_hosts_that_a_destruction_has_left_behind_is_freed_also_witho
     user.type("member remove etcd-0")
     fault(user, "lose", 0)
     fault(user, "wipe", 0)
-    user.type("destroy --gone etcd-1")
+    user.type("destroy --lost etcd-1")
     settle(user)
     assert why_unhealthy(user) == ""
 

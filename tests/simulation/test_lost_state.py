@@ -10,7 +10,7 @@ from tests.simulation.variants import HOSTS
 
 
 def take_over(user):
-    result = user.type(f"state take-over --key {user.site.home}/recovery.key")
+    result = user.type(f"state take-over --decrypt-with {user.site.home}/recovery.key")
     assert result.code == 0, result.text
 
 

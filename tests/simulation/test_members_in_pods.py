@@ -94,9 +94,9 @@ def test_the_advice_for_a_lost_node_names_no_host(begin):
         "backup schedule --on-members",
         "member update etcd-0 10.0.0.9",
         "member add etcd-3 10.0.0.9",
-        "member replace etcd-0 --host 10.0.0.9",
+        "member replace etcd-0 10.0.0.9",
         "migrate --to 10.0.0.9",
-        "destroy --host 10.0.0.9",
+        "destroy --only-host 10.0.0.9",
     ],
 )
 def test_commands_for_hosts_refuse_and_say_why(begin, command):

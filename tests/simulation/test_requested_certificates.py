@@ -37,7 +37,7 @@ def wait(user, days):
     [
         (f"member add etcd-3 {NEW[0]}", (*HOSTS[:3], NEW[0])),
         (f"member add {NEW[0]}", (*HOSTS[:3], NEW[0])),
-        (f"member replace etcd-2 --host {NEW[0]}", (*HOSTS[:2], NEW[0])),
+        (f"member replace etcd-2 {NEW[0]}", (*HOSTS[:2], NEW[0])),
         (f"migrate --to {NEW[0]} --to {NEW[1]} --to {NEW[2]}", NEW),
     ],
 )
@@ -58,9 +58,9 @@ def test_the_advice_for_a_new_host_finishes_the_command(begin, command, hosts):
 
 def test_a_member_that_will_move_keeps_working_with_its_new_certificates(begin):
     user = begin(tls="requested")
-    refused = user.type(f"member update etcd-1 --host {NEW[0]}")
+    refused = user.type(f"member update etcd-1 {NEW[0]}")
     request, import_, again, *_ = advised(user, refused)
-    assert again == ("member", "update", "etcd-1", "--host", NEW[0])
+    assert again == ("member", "update", "etcd-1", NEW[0])
     follow(user, [request, ("apply",), import_, import_, ("apply",)])
     assert why_unhealthy(user) == ""
     fault(user, "stop", 1)

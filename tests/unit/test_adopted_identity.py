@@ -112,7 +112,7 @@ def test_data_that_could_not_be_read_does_not_count_as_no_data() -> None:
     ("data", "commands"),
     [
         (({}, {}, {}), ["apply"]),
-        (({}, {}), ["apply", "member replace n3 --host HOST"]),
+        (({}, {}), ["apply", "member replace n3 HOST"]),
         (({}, {}, NO_DATA), ["member replace n3"]),
         (({}, {}, DAMAGED), ["member replace n3"]),
         (({},), ["recover quorum --lost n2 --lost n3", "restore FILE --lost n2 --lost n3"]),

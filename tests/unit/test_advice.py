@@ -26,7 +26,7 @@ from etcdpilot.testing.local_cluster import with_advice_as_text
 from tests.simulation.world.database import file_of
 
 MINE = Selection("my.yaml")
-REPLACE = Command("member replace {} --host HOST", "m1")
+REPLACE = Command("member replace {} HOST", "m1")
 
 
 @pytest.mark.parametrize(

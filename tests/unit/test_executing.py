@@ -493,7 +493,7 @@ async def test_destroy_refuses_a_lost_member_that_does_not_exist(file: Path) -> 
 def test_the_command_that_finishes_destroy_can_be_copied_for_a_replaced_member() -> None:
     with pytest.raises(HostFailed) as caught:
         require_all_reached(("etcd-2 (old)",), "")
-    assert caught.value.remedy.endswith("--gone 'etcd-2 (old)'")
+    assert caught.value.remedy.endswith("--lost 'etcd-2 (old)'")
 
 
 def test_up_refuses_another_port_than_that_of_the_existing_cluster(file: Path) -> None:

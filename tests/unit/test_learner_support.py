@@ -54,7 +54,7 @@ def test_a_replacement_is_refused_before_the_old_member_is_removed():
 
 def test_advice_for_a_cluster_of_somebody_else_names_every_release_on_the_way():
     first = UpgradeFirst(Version(3, 2, 21), managed=False)
-    advice = first.corrected("Replace it: " + Command("member replace c --host HOST") + ".")
+    advice = first.corrected("Replace it: " + Command("member replace c HOST") + ".")
     assert rendered(advice, Selection(endpoints="URL")).splitlines()[:4] == [
         "Replace it:",
         "    etcdpilot member remove c --endpoints URL",

@@ -45,7 +45,7 @@ OPERATIONS = (
     OpenOperation.of_restore(replace(BEGUN, verb="recover quorum", lost=("a b",))),
     OpenOperation.of_rotation(Rotation(RotationPhase.TRUSTING, ("ca",))),
     OpenOperation.of_rotation(Rotation(RotationPhase.RESCUING, ("ca",))),
-    OpenOperation(OperationKind.DESTROY, ("destroy", "--gone", "a")),
+    OpenOperation(OperationKind.DESTROY, ("destroy", "--lost", "a")),
     OpenOperation(OperationKind.PAUSE, ("apply",), to_resume=("orders",)),
     OpenOperation(OperationKind.MOVE_IN, ("migrate", "--pods", "apps/etcd")),
 )

@@ -151,7 +151,7 @@ def test_the_budget_is_the_quorum(members: int, quorum: int) -> None:
 
 
 def test_advice_names_no_host() -> None:
-    advice = Remedy(Command("member replace {} --host HOST", "etcd-1"))
+    advice = Remedy(Command("member replace {} HOST", "etcd-1"))
     assert load(file_with()).spec.manager.corrected(advice).commands == (
         Command("member replace etcd-1"),
     )

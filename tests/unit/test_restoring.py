@@ -137,7 +137,7 @@ def test_a_restore_says_how_to_free_hosts_that_the_cluster_file_has_exchanged() 
 
     back = (ReturnedMember(earlier("a"), "1f"),)
     (finding,) = returned_members(ClusterEvidence("dev", inputs.now, (), NOT_ASKED, returned=back))
-    assert str(finding.remedy).endswith("etcdpilot destroy --host HOST")
+    assert str(finding.remedy).endswith("etcdpilot destroy --only-host HOST")
 
 
 @settings(deadline=None, max_examples=examples(40))

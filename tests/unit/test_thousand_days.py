@@ -363,4 +363,4 @@ def test_if_the_spare_host_is_lost_too_the_message_names_a_command(
     change = AutomaticChange(Action.REPLACE, "etcd-0", dead, host=HOSTS[3])
     with pytest.raises(SpareUnusable) as raised:
         asyncio.run(change_unattended(world.maintained(), change))
-    assert "etcdpilot member replace etcd-0 --host HOST" in raised.value.remedy
+    assert "etcdpilot member replace etcd-0 HOST" in raised.value.remedy

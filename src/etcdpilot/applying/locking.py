@@ -297,13 +297,13 @@ class ClusterLock:
         if self._way_out == DESTROY:
             return Remedy(
                 "\nIf their machines are gone for good, go on destroying the cluster without them:",
-                DESTROY.option("--gone", *sorted(gone)),
+                DESTROY.option("--lost", *sorted(gone)),
             )
         if self._voters and not self._voters & gone:
             return Remedy(
                 f"\n{', '.join(missing)} did not join the cluster yet, and can also be removed from the cluster file.",
                 "Or give each one another host:",
-                Command("member replace {} --host HOST", missing[0]),
+                Command("member replace {} HOST", missing[0]),
             )
         if not self._voters or len(self._voters - gone) > len(self._voters) // 2:
             return ""

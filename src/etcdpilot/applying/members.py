@@ -77,7 +77,7 @@ async def require_voters(step: AddLearner, context: StepContext) -> None:
         try:
             await context.hosts.reach(name)
         except HostFailed:
-            replace = replace.plus("--host HOST")
+            replace = replace.plus("HOST")
         remedy = Remedy(f"If {name} cannot be started, replace it too. Then both join:", replace)
     raise Refused(
         f"{step.member} cannot join while {described(down)}.",

@@ -138,7 +138,7 @@ def refuse_strays(names: set[str], restore: Restore, context: StepContext) -> No
             why="All old members must be stopped, because they could join the restored cluster or continue next to it.",
             remedy=Remedy(
                 "Stop them on their hosts, then continue:",
-                *(Command("destroy --host {}", host) for host in left if host not in used),
+                *(Command("destroy --only-host {}", host) for host in left if host not in used),
                 Command.recorded(restore.verb).option("--lost", *restore.lost),
             ),
         )

@@ -75,7 +75,7 @@ async def require_no_alarm(context: StepContext) -> None:
     if raised := sorted(
         {alarm.type.value for alarm in await context.connection.client().maintenance.alarms()}
     ):
-        repair = Command("recover nospace") if "NOSPACE" in raised else Command("health")
+        repair = Command("recover nospace") if "NOSPACE" in raised else Command("doctor --deep")
         raise ClusterFailed(
             "The members cannot be upgraded or downgraded while an alarm is raised.",
             why=f"{', '.join(raised)} is raised.",

@@ -11,6 +11,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Terminal, confirm_name
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import (
     DIFF,
     EVENTS,
@@ -39,17 +40,23 @@ if TYPE_CHECKING:
     "meant",
     default=None,
     metavar="NAME",
-    help="Confirm with the name of the cluster, or with the address of --host.",
+    help="Confirm with the name of the cluster, or with the address of --only-host.",
 )
 @click.option("--yes", is_flag=True, hidden=True)  # the answer names the option that it needs
 @click.option(
+    "--lost",
     "--gone",
+    "gone",
+    cls=RenamedOption,
     multiple=True,
     metavar="MEMBER",
-    help="The machine of this member is gone for good, so nothing is removed there. Can be repeated.",
+    help="A member whose machine is gone for good. Nothing is removed there. Can be repeated.",
 )
 @click.option(
+    "--only-host",
     "--host",
+    "host",
+    cls=RenamedOption,
     default=None,
     metavar="HOST",
     help="Free only this host. Its member must have left the cluster.",
@@ -124,7 +131,7 @@ def free_host(call: Invocation, name: str | None, host: str, meant: str | None) 
     if not cluster:
         raise SpecError(
             f"The name of the cluster that {host} belonged to is missing.",
-            remedy=Remedy("Add it:", Command("destroy NAME --host {}", host)),
+            remedy=Remedy("Add it:", Command("destroy NAME --only-host {}", host)),
         )
 
     def ask(context: ClusterContext, plan: Plan) -> None:
@@ -200,7 +207,7 @@ def kept_text(destroyed: Destroyed) -> Advice:
     for host in destroyed.still_installed:
         lines += [
             f"! etcd is still installed on {host}, which could not be reached. If it comes back, free it:",
-            Command("destroy {} --host {}", destroyed.cluster, host),
+            Command("destroy {} --only-host {}", destroyed.cluster, host),
         ]
     return Remedy(*lines)
 

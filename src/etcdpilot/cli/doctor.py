@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import (
     ENDPOINTS,
     FILE,
@@ -29,7 +30,10 @@ from etcdpilot.model.errors import SpecError
     help="Look again every few seconds, and show which findings appear and which go.",
 )
 @click.option(
+    "--out",
     "--report",
+    "report",
+    cls=RenamedOption,
     metavar="FILE",
     type=click.Path(dir_okay=False, writable=True, path_type=Path),
     help="Also write a report to attach to a ticket: FILE.html or FILE.md. It has no values or secrets. --deep names keys.",
@@ -42,7 +46,7 @@ from etcdpilot.model.errors import SpecError
 @click.option(
     "--deep",
     is_flag=True,
-    help="Also do what `health` does, and read all keys: what fills the database, leaked leases, and Kubernetes objects that "
+    help="Also test reading and writing, compare the data of all members, and read all keys: what fills the database, leaked leases, and Kubernetes objects that "
     "cannot be decoded. Writes and deletes one key. Can take minutes.",
 )
 @shared(ENDPOINTS)

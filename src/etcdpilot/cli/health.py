@@ -19,7 +19,7 @@ from etcdpilot.console.invocation import (
 from etcdpilot.console.looking import look_at_health, run_check
 
 
-@click.command()
+@click.command(hidden=True)  # `doctor --deep` does this too
 @shared(FILE, OUTPUT, ENDPOINTS)
 def health(call: Invocation) -> None:
     """Test reading and writing, and compare the data of all members. Exits with 1 if a test fails.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
@@ -19,7 +20,14 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
     help="Release of etcd.  [default: the one in --etcd-dir, or a recommended one]",
 )
 @click.option("--etcd-dir", default="", help="Directory that contains etcd, etcdctl and etcdutl.")
-@click.option("--user", default="", help="User for SSH. Must be root or have passwordless sudo.")
+@click.option(
+    "--ssh-user",
+    "--user",
+    "user",
+    cls=RenamedOption,
+    default="",
+    help="User for SSH. Must be root or have passwordless sudo.",
+)
 @click.option("--identity", default="", help="File of the SSH key.")
 @click.option(
     "--accept-new-host-keys",
@@ -28,7 +36,14 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
 )
 @click.option("--namespace", default=None, help="Run the members as pods in this namespace.")
 @click.option("--context", default="", help="With --namespace: the context in the kubeconfig.")
-@click.option("--image", default="", help="With --namespace: the repository of etcd's image.")
+@click.option(
+    "--etcd-image",
+    "--image",
+    "image",
+    cls=RenamedOption,
+    default="",
+    help="With --namespace: the repository of etcd's image.",
+)
 def init(
     hosts: tuple[str, ...],
     name: str,
@@ -62,7 +77,7 @@ def init(
         click.echo(text, nl=False)
         return
     if context or image:
-        raise click.UsageError("--context and --image need --namespace.")
+        raise click.UsageError("--context and --etcd-image need --namespace.")
     if not hosts:
         raise click.UsageError("Missing argument 'HOSTS...'. For pods, use --namespace.")
     version = completed(etcd_version) if etcd_version else str(release_for(etcd_dir))

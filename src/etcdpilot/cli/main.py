@@ -26,6 +26,8 @@ from etcdpilot.model.reports.progress import DownloadProgress, listener, report
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
+COMPATIBILITY = "In place of other tools"
+
 # In the order of `--help`. Command: (module, name of the command in it, one line of help).
 SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
     "Build and change a cluster": {
@@ -68,11 +70,6 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
             "upkeep",
             "Do the regular maintenance, or show what is due.",
         ),
-        "health": (
-            "cli.health",
-            "health",
-            "Test reading and writing, and compare the data of all members.",
-        ),
         "check": ("cli.check", "check", "Measure hosts and the speed of a cluster."),
         "monitor": (
             "features.monitor.command",
@@ -91,11 +88,6 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
         "kv": ("features.keys.command", "kv", "Read, write, watch, export and compare keys."),
         "ctl": ("cli.ctl", "ctl", "Run etcdctl with endpoints and certificates set."),
         "env": ("cli.env", "env", "Print the environment variables for etcdctl."),
-        "confd": (
-            "features.confd.command",
-            "confd",
-            "Write files from templates and keys, like confd.",
-        ),
     },
     "Back up and recover": {
         "backup": ("cli.backup", "backup", "Save, check, inspect and delete backups."),
@@ -108,9 +100,16 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
             "Copy the CA keys and records, or take over from a lost machine.",
         ),
     },
-    "Certificates and discovery": {
+    "Certificates and DNS": {
         "pki": ("cli.pki", "pki", "Show, renew, issue and replace certificates."),
         "dns": ("cli.dns", "dns", "Print and check the SRV records for a bootstrap through DNS."),
+    },
+    COMPATIBILITY: {
+        "confd": (
+            "features.confd.command",
+            "confd",
+            "Write files from templates and keys, like confd.",
+        ),
         "discovery": (
             "features.discovery.command",
             "discovery",
@@ -128,13 +127,22 @@ SECTIONS: dict[str, dict[str, tuple[str, str, str]]] = {
         "version": ("cli.version", "version", "Print the version."),
     },
 }
-VERBS = {name: command for commands in SECTIONS.values() for name, command in commands.items()}
+SHOWN = {name: command for commands in SECTIONS.values() for name, command in commands.items()}
+# Those of earlier releases keep working, but help and completion show only the present way.
+VERBS = SHOWN | {
+    "health": (
+        "cli.health",
+        "health",
+        "Test reading and writing, and compare the data of all members.",
+    ),
+}
 
 
 # Features that add commands to a group of the core: group: modules with a function `add_to`.
 ADDED_TO = {
     "pki": ("features.cfssl.command",),
 }
+LIKE_CFSSL = ("pki gencert", "Issue certificates like cfssl. `pki --help` lists four more.")
 
 
 class LazyGroup(SuggestingGroup):
@@ -175,7 +183,7 @@ class LazyGroup(SuggestingGroup):
         """Complete commands without importing them. click would import all, to get their help."""
         from click.shell_completion import CompletionItem
 
-        found = [CompletionItem(name, help=text) for name, (_, _, text) in VERBS.items()]
+        found = [CompletionItem(name, help=text) for name, (_, _, text) in SHOWN.items()]
         options = click.Command.shell_complete(self, ctx, incomplete)
         return [each for each in found if each.value.startswith(incomplete)] + options
 
@@ -184,12 +192,12 @@ class LazyGroup(SuggestingGroup):
         formatter.write_text("Build and operate highly available etcd clusters.")
         formatter.write_paragraph()
         formatter.write_usage("etcdpilot", "[OPTIONS] COMMAND …")
-        width = max(map(len, VERBS))
+        width = max(map(len, (*SHOWN, LIKE_CFSSL[0])))
         for title, commands in SECTIONS.items():
             with formatter.section(title):
-                formatter.write_dl(
-                    [(name.ljust(width), text) for name, (_, _, text) in commands.items()]
-                )
+                rows = [(name, text) for name, (_, _, text) in commands.items()]
+                rows += [LIKE_CFSSL] if title == COMPATIBILITY else []
+                formatter.write_dl([(name.ljust(width), text) for name, text in rows])
         with formatter.section("Options"):
             formatter.write_dl(
                 [record for option in self.params if (record := option.get_help_record(ctx))]
@@ -224,7 +232,7 @@ PIPE_CLOSED = 141  # what a shell shows for a program whose output was closed
     envvar="ETCDPILOT_OUTPUT",
     help="Output format.",
 )
-@click.version_option(__version__, message=f"etcdpilot {__version__}", help="Print the version.")
+@click.version_option(__version__, message=f"etcdpilot {__version__}", hidden=True)
 @click.pass_context
 def main(ctx: click.Context, file: str | None, state: str | None, output: str | None) -> None:
     """Build and operate highly available etcd clusters."""

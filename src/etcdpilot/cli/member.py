@@ -186,7 +186,7 @@ def remove(call: Invocation, name: str) -> None:
 @member.command()
 @click.argument("name", shell_complete=complete_members)
 @click.argument("place", metavar="[HOST]", required=False)
-@click.option("--host", default=None, help="The same as HOST.")
+@click.option("--host", default=None, hidden=True)
 @shared(FILE, ENDPOINTS_OR_VIA, CHANGES)
 @ALLOW_REDUCED_REDUNDANCY
 def replace(
@@ -208,7 +208,7 @@ def replace(
 @member.command()
 @click.argument("name", shell_complete=complete_members)
 @click.argument("address", metavar="HOST", required=False)
-@click.option("--host", default=None, help="The same as HOST.")
+@click.option("--host", default=None, hidden=True)
 @shared(FILE, ENDPOINTS_OR_VIA, CHANGES)
 def update(call: Invocation, name: str, address: str | None, host: str | None) -> None:
     """Give a running member another address. The member list is updated first, then the member is

@@ -11,6 +11,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import change_cluster
 from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, checked_pods, shared
 from etcdpilot.console.selecting import NoClusterFile, select_cluster
 from etcdpilot.files.writing import write_private
@@ -65,7 +66,14 @@ KUBEADM = (
 )
 @click.option("--context", metavar="NAME", help="With --pods: context of the kubeconfig.")
 @click.option("--kubeconfig", metavar="FILE", help="With --pods: the kubeconfig.")
-@click.option("--image", default="", help="With --pods: the repository of etcd's image.")
+@click.option(
+    "--etcd-image",
+    "--image",
+    "image",
+    cls=RenamedOption,
+    default="",
+    help="With --pods: the repository of etcd's image.",
+)
 @click.option(
     "--name",
     default=USUAL_NAME,

@@ -15,6 +15,7 @@ from etcdpilot.console import documents, plans, status
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import (
     FILE,
     OUTPUT,
@@ -71,7 +72,12 @@ class UpOptions:
     "--members", type=click.IntRange(1, 7), default=None, help="Number of members.  [default: 3]"
 )
 @click.option(
-    "--etcd", default=None, help="The etcd binary to run.  [default: the newest one found]"
+    "--etcd-dir",
+    "--etcd",
+    "etcd",
+    cls=RenamedOption,
+    default=None,
+    help="Directory that contains etcd.  [default: the newest one found]",
 )
 @click.option(
     "--dir",
@@ -179,7 +185,7 @@ def require_same_settings(chosen: SelectedCluster, requested: UpOptions) -> None
     wanted, first = chosen.wanted, chosen.wanted.members[0]
     agrees = {
         f"--members {requested.members}": requested.members in (None, len(wanted.members)),
-        f"--etcd {requested.etcd}": requested.etcd is None
+        f"--etcd-dir {requested.etcd}": requested.etcd is None
         or wanted.source == Directory(str(named(requested.etcd).directory)),
         f"--port {requested.port}": requested.port is None
         or any(MemberUrl.parse(url).port == requested.port for url in first.listen_client_urls),

@@ -44,7 +44,7 @@ def init_file(
     members = _read_all(hosts, wrong)
     _check(wrong, "--name", fields.name, name, needed=True)
     _check(wrong, "--etcd-version", fields.version, version, needed=True)
-    _check(wrong, "--user", fields.ssh_user, user)
+    _check(wrong, "--ssh-user", fields.ssh_user, user)
     _check(wrong, "--identity", fields.local_path, identity)
     _check(wrong, "--etcd-dir", fields.local_path, etcd_dir)
     if not hosts:
@@ -71,7 +71,7 @@ def pods_file(namespace: str, *, name: str, version: str, context: str, image: s
     _check(wrong, "--etcd-version", fields.version, version, needed=True)
     _check(wrong, "--namespace", pods.namespace_name, namespace, needed=True)
     _check(wrong, "--context", pods.context_name, context)
-    _check(wrong, "--image", pods.etcd_image, image)
+    _check(wrong, "--etcd-image", pods.etcd_image, image)
     _refuse(wrong)
     text = _PODS.format(
         schema=SCHEMA_LINE,
@@ -100,7 +100,7 @@ def local_file(
     wrong: list[str] = []
     _check(wrong, "NAME", fields.name, name, needed=True)
     _check(wrong, "--etcd-version", fields.version, version)
-    _check(wrong, "--etcd", fields.local_path, etcd_dir)
+    _check(wrong, "--etcd-dir", fields.local_path, etcd_dir)
     for member in members:
         _check(wrong, "member", fields.name, member.name, needed=True)
         _check(wrong, "--address", fields.host, member.address, needed=True)

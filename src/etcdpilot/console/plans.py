@@ -193,7 +193,7 @@ def first_commands(wanted: ClusterSpec) -> str:
     shell = f'eval "$({as_called(Command("env"))})"'
     lines = {
         as_called(Command("kv put hello world")): "write a key",
-        as_called(Command("health")): "check the cluster",
+        as_called(Command("doctor --deep")): "check the cluster",
         shell: "set up this shell for etcdctl",
         client: "certificate for your own program",
     }

@@ -115,7 +115,7 @@ def failed_write(evidence: ClusterEvidence) -> Iterator[Finding]:
             "Members answer reads, but the writes of clients probably fail too.",
             Remedy(
                 "If no other finding explains it, read the log of the leader. To repeat the test:",
-                Command("health"),
+                Command("doctor --deep"),
             ),
         )
 

@@ -96,7 +96,7 @@ def corrupt(evidence: ClusterEvidence) -> Iterator[Finding]:
         "etcd found that members hold different data, and raised the alarm CORRUPT.",
         "The cluster refuses writes until the alarm is disarmed.",
         "Find the member that differs with "
-        + Command("health")
+        + Command("doctor --deep")
         + ". Remove it, disarm the alarm with "
         + Command.shell("etcdctl alarm disarm")
         + ", then add the member again",

@@ -42,7 +42,7 @@ def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> Remedy:
         hosts = {each.name: urlsplit(each.url).hostname for each in evidence.members}
         return Remedy(
             "The cluster file has given members other hosts, and `apply` does not touch the old ones. Free each:",
-            *(Command("destroy --host {}", hosts.get(name) or "HOST") for name in earlier),
+            *(Command("destroy --only-host {}", hosts.get(name) or "HOST") for name in earlier),
         )
     voters = [each.name for each in members_of(evidence) if each.is_voter and each.name in names]
     if not voters:

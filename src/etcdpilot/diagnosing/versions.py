@@ -128,7 +128,7 @@ def unknown(evidence: ClusterEvidence) -> Iterator[Finding]:
             else "Its bugs are not reported. Options, defaults and metrics may have changed, so other findings may be "
             "missing too.",
             "Read etcd's changelog, and look for a newer etcdpilot. To check reads, writes and the data: "
-            + Command("health"),
+            + Command("doctor --deep"),
         )
 
 

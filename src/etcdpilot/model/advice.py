@@ -1,6 +1,6 @@
 """Advice as values: a `Remedy` is text with `Command`s in it.
 
-    Remedy("If its machine is gone:", Command("member replace {} --host HOST", name))
+    Remedy("If its machine is gone:", Command("member replace {} HOST", name))
     "Run " + Command("apply") + " again."
     "Read its log: " + Command.shell("journalctl -u {}", unit)
 
@@ -46,7 +46,7 @@ Word = str | Placeholder | ShellSyntax
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A command to suggest: `Command("member replace {} --host HOST", name)`.
+    """A command to suggest: `Command("member replace {} HOST", name)`.
 
     The template is a literal without the word `etcdpilot`. Each `{}` takes a value, or a list of
     them, which stays one word whatever it contains. Words in capitals are placeholders.
@@ -105,8 +105,7 @@ class Command:
         """For a cluster whose members get their machine from a scheduler."""
         if self.verb not in ("member replace", "member add"):
             return self
-        words = (each for each in self.words if each not in ("--host", Placeholder("HOST")))
-        return replace(self, words=tuple(words))
+        return replace(self, words=tuple(x for x in self.words if x != Placeholder("HOST")))
 
     def selected(self, selection: Selection) -> tuple[Word, ...]:
         """All words. The options that select the cluster come before the command's own."""

@@ -36,7 +36,7 @@ PEM_FILE = InputKind(
 SECRET = InputKind(
     "a password or passphrase",
     64 * KIB,
-    "`password-file`, `--passphrase-file`, `$ETCDPILOT_CA_PASSPHRASE_FILE`, `state take-over --key`",
+    "`password-file`, `--passphrase-file`, `$ETCDPILOT_CA_PASSPHRASE_FILE`, `state take-over --decrypt-with`",
 )
 DECRYPTION_KEY = InputKind("a key file of age or SSH", 64 * KIB, "`--decrypt-with`")
 CREDENTIALS = InputKind("a credentials file", MIB, "`backup.credentials-file`")

@@ -51,12 +51,12 @@ def named(path: str) -> LocalBinary:
         raise SpecError(
             f"{given} cannot be looked at.",
             why=f"{error.strerror}.",
-            remedy="Give --etcd a path that this user may read.",
+            remedy="Give --etcd-dir a directory that this user may read.",
         ) from error
     if not exists:
         raise SpecError(
             f"There is no etcd at {binary}.",
-            remedy="Give --etcd the path of an etcd binary for this machine.",
+            remedy="Give --etcd-dir the directory of an etcd binary for this machine.",
         )
     version = version_of(binary)
     if binary.name != "etcd":
@@ -187,7 +187,7 @@ def version_of(binary: Path) -> Version:
         raise SpecError(
             f"{binary} cannot be run." if isinstance(error, OSError) else f"{binary} is not etcd.",
             why=reason_of(error),
-            remedy="Give --etcd the path of an etcd binary for this machine.",
+            remedy="Give --etcd-dir the directory of an etcd binary for this machine.",
         ) from error
 
 

@@ -81,7 +81,7 @@ def make_requests(
             f"{', '.join(unknown)} is not a member.",
             remedy=Remedy(
                 f"Use one of {', '.join(known)}. For a member that you will add, name its host:",
-                Command("pki request --address {}", Placeholder("NAME=HOST")),
+                Command("pki request --new-address {}", Placeholder("NAME=HOST")),
             ),
         )
     return tuple(

@@ -113,7 +113,7 @@ class Destruction:
     def begin(self, context: LockedContext) -> None:
         """A local cluster is one directory, so it can still be started after an interruption."""
         if context.state.identity() is not None and not is_contained(context):
-            gone = (word for name in sorted(self.gone) for word in ("--gone", name))
+            gone = (word for name in sorted(self.gone) for word in ("--lost", name))
             context.state.open_operation(OpenOperation(OperationKind.DESTROY, ("destroy", *gone)))
 
 
@@ -257,7 +257,7 @@ def require_all_reached(names: tuple[str, ...], only_host: str) -> None:
                 "When the host is back, run this again:",
                 Command("destroy", again=True),
                 "If the machine is gone for good:",
-                Command("destroy", again=True).option("--gone", *names),
+                Command("destroy", again=True).option("--lost", *names),
             ),
         )
 

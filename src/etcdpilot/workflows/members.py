@@ -198,7 +198,7 @@ async def require_host(name: str, context: ClusterContext) -> None:
             why=error.why or error.what,
             remedy=Remedy(
                 "If the machine is gone for good, name another one:",
-                Command("member replace {} --host HOST", name),
+                Command("member replace {} HOST", name),
                 "Otherwise start the host, and run:",
                 Command("apply"),
             ),

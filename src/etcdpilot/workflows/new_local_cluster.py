@@ -49,6 +49,6 @@ def about_binary(binary: LocalBinary) -> Iterator[Advice]:
         yield (
             f"etcd {binary.version} has serious defects or gets no corrections any more, so use this cluster "
             f"only to try things out. For a cluster with important data, download etcd {NEWEST[0]}, and run "
-            + Command("up NEW-NAME --etcd PATH")
+            + Command("up NEW-NAME --etcd-dir DIR")
             + "."
         )

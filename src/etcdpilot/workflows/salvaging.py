@@ -108,7 +108,7 @@ def explained(order: SalvageOrder) -> Iterator[None]:
 def require_new(*files: Path, order: SalvageOrder, places: DataPlaces) -> None:
     inputs = [each.resolve() for each in (order.path, places.wal) if each and each.is_dir()]
     if len({each.resolve() for each in files}) < len(files):
-        raise SpecError("--out and --keys name the same file.")
+        raise SpecError("--out and --key-list name the same file.")
     for file in files:
         if os.path.lexists(file):
             raise Refused(

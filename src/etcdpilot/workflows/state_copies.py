@@ -75,7 +75,9 @@ def recovery_secret(public: str, key: str | None, passphrase: Callable[[], str])
     if key is None:
         raise SpecError(
             "The private recovery key is missing.",
-            remedy=Remedy("Name its file:", Command("state take-over --key FILE", again=True)),
+            remedy=Remedy(
+                "Name its file:", Command("state take-over --decrypt-with FILE", again=True)
+            ),
         )
     if not sealed_copy.is_for_age(public):
         return read_password(Path(key)).strip()

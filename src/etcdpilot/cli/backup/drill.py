@@ -14,6 +14,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_store
 from etcdpilot.console.documents import fields_of
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.moments import (
     IGNORE_HASH,
@@ -44,9 +45,12 @@ if TYPE_CHECKING:
 @revision_option("Restore the cluster as it was at")
 @IGNORE_HASH
 @click.option(
+    "--etcd-dir",
     "--etcd",
+    "etcd",
+    cls=RenamedOption,
     default=None,
-    help="The etcd binary to restore it with.  [default: that of the cluster file]",
+    help="Directory that contains etcd.  [default: that of the cluster file]",
 )
 @click.option(
     "--members",
@@ -68,7 +72,7 @@ def drill(
     """Restore a backup into a temporary cluster on this machine, and compare every key with the
     backup. Exits with 1 if keys differ.
 
-    For members in pods, it uses a temporary pod, unless --etcd or --members is given.
+    For members in pods, it uses a temporary pod, unless --etcd-dir or --members is given.
     """
     finder, moment = Finder(call.file, call.state, url), one_moment(at, revision, name)
     source = snapshot_or_moment(finder, name or "latest", moment, ignore_hash=ignore_hash)

@@ -16,6 +16,7 @@ from etcdpilot.console.invocation import (
     Invocation,
     shared,
 )
+from etcdpilot.console.retention import KEEP, RULES
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 
 
@@ -23,45 +24,9 @@ from etcdpilot.libs.snapshot.values import RetentionPolicy
 @shared(FILE, OUTPUT)
 @with_store
 @without_signature
-@click.option(
-    "--keep-last",
-    "last",
-    default=0,
-    type=click.IntRange(0),
-    help="Keep this many of the newest backups.",
-)
-@click.option(
-    "--keep-hourly",
-    "hourly",
-    default=0,
-    type=click.IntRange(0),
-    help="Keep this many hourly backups: the newest one of each hour.",
-)
-@click.option(
-    "--keep-daily",
-    "daily",
-    default=0,
-    type=click.IntRange(0),
-    help="Keep this many daily backups: the newest one of each day.",
-)
-@click.option(
-    "--keep-weekly",
-    "weekly",
-    default=0,
-    type=click.IntRange(0),
-    help="Keep this many weekly backups: the newest one of each week.",
-)
-@click.option(
-    "--keep-monthly",
-    "monthly",
-    default=0,
-    type=click.IntRange(0),
-    help="Keep this many monthly backups: the newest one of each month.",
-)
-@click.option("--yes", is_flag=True, help="Delete them. Without --yes, they are only listed.")
-def prune(
-    call: Invocation, url: str | None, last: int, hourly: int, daily: int, weekly: int, monthly: int
-) -> None:
+@KEEP
+@click.option("--yes", is_flag=True, help="Confirm the deletion. Without it, they are only listed.")
+def prune(call: Invocation, url: str | None, **keep: int) -> None:
     """Delete old backups. Without --yes, only list them.
 
     The cluster file's `keep` applies to backups that a schedule has taken. The --keep options apply
@@ -70,7 +35,7 @@ def prune(
     from etcdpilot.workflows.backups import prune_store
 
     where = find_where(call.file, call.state, url)
-    numbers = (last, hourly, daily, weekly, monthly)
+    numbers = [keep[each] for each in RULES]
     policy = RetentionPolicy(*numbers) if any(numbers) else None
     pruned = asyncio.run(prune_store(where.chosen, where.store, policy, delete=call.yes))
     if call.wants_json:

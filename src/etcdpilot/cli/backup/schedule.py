@@ -14,12 +14,13 @@ from etcdpilot.console.as_root import continue_as_root
 from etcdpilot.console.changes import maintain
 from etcdpilot.console.dialog import ask
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
+from etcdpilot.console.retention import KEEP
 from etcdpilot.console.selecting import read
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.workflows.selected import SelectedCluster, require_records
 
-RULES = {"": "last", "h": "hourly", "d": "daily", "w": "weekly"}  # by the unit of --keep
+RULES = {"": "last", "h": "hourly", "d": "daily", "w": "weekly"}  # by the unit of the former --keep
 
 
 def read_keep(ctx: click.Context, option: click.Parameter, text: str | None) -> dict[str, int]:
@@ -35,16 +36,9 @@ def read_keep(ctx: click.Context, option: click.Parameter, text: str | None) -> 
 @click.command()
 @click.argument("when", metavar="[SCHEDULE]", required=False)
 @shared(FILE)
-@click.option(
-    "--every", "schedule_", default=None, metavar="SCHEDULE", help="The same as SCHEDULE."
-)
-@click.option(
-    "--keep",
-    metavar="TIME",
-    callback=read_keep,
-    help="14d keeps 14 backups: the newest one of each day. 24h and 8w do the same for hours and weeks. 14 keeps the "
-    "newest 14 backups.",
-)
+@click.option("--every", "schedule_", default=None, hidden=True)
+@click.option("--keep", callback=read_keep, hidden=True)
+@KEEP
 @click.option("--cron", is_flag=True, help="Print a line for crontab; install nothing.")
 @click.option(
     "--on-members",
@@ -62,18 +56,21 @@ def schedule(
     cron: bool,
     on_members: bool,
     removing: bool,
+    **numbers: int,
 ) -> None:
     """Take backups regularly: with a systemd timer on this machine, with cron, or on the members.
 
-    SCHEDULE is hourly, daily, weekly, or an interval such as 6h. SCHEDULE and --keep are written
-    into the cluster file. Without --keep, and without `backup.keep` in that file, all backups are
-    kept; with --on-members, 7 on each host.
+    SCHEDULE is hourly, daily, weekly, or an interval such as 6h. SCHEDULE and the --keep options
+    are written into the cluster file. Without them, and without `backup.keep` in that file, all
+    backups are kept; with --on-members, 7 on each host. On this machine, prefer `upkeep install`,
+    whose timer also takes the backups.
 
     Backups taken on this machine are verified and stored. Those taken on members are only on their
     hosts until `backup collect` copies them. `apply` installs the timers of --on-members on new
     members too.
     """
     chosen, when = call.select_cluster(needs_hosts=on_members), schedule_ or when or ""
+    keep |= {rule: number for rule, number in numbers.items() if number}
     if removing:
         (remove_from_members if on_members else remove_here)(call, chosen)
     elif on_members or (not (cron or call.yes) and call.prints_text and asked_for_members(chosen)):
@@ -109,9 +106,8 @@ def install_here(
     edit = schedule_edit(chosen.wanted, when, keep, on_members=False)
     require_records(chosen, "No backups can be taken yet.")
     if not cron:
-        units = {rule: unit for unit, rule in RULES.items()}
-        kept = (f"{number}{units[rule]}" for rule, number in keep.items())
-        again = Command("backup schedule {}", [when] if when else []).option("--keep", *kept)
+        kept = [word for rule, number in keep.items() for word in (f"--keep-{rule}", number)]
+        again = Command("backup schedule {}", [when] if when else []).plus("{}", kept)
         require_systemd(again, on_hosts=chosen.wanted.abilities.has_timers)
         continue_as_root(
             Remedy("Or print a line for your crontab:", again.plus("--cron")), yes=call.yes
@@ -120,7 +116,7 @@ def install_here(
     if done.edited:
         click.echo(f"  wrote the schedule into {chosen.file}", err=True)
     if not keep and (chosen.wanted.backup is None or chosen.wanted.backup.keep is None):
-        keeping = Command("backup schedule --keep 14d {}", ["--cron"] if cron else [])
+        keeping = Command("backup schedule --keep-daily 14 {}", ["--cron"] if cron else [])
         say("! No backup is deleted. To keep those of 14 days only:  " + keeping, err=True)
     print_installed(call, done)
     if done.installed:

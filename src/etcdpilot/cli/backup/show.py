@@ -9,6 +9,7 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
 
@@ -17,7 +18,14 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 @with_store
 @with_keys
 @click.argument("name", metavar="FILE|NAME|latest", shell_complete=complete_backups)
-@click.option("--prefix", default="", help="Only keys with this prefix.")
+@click.option(
+    "--key-prefix",
+    "--prefix",
+    "prefix",
+    cls=RenamedOption,
+    default="",
+    help="Only keys with this prefix.",
+)
 @click.option("--keys", is_flag=True, help="List the keys.")
 @click.option("--values", is_flag=True, help="List the keys with their values.")
 @click.option("--sizes", is_flag=True, help="Show how much space each prefix takes.")
@@ -28,7 +36,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
     help="How many parts of a key make up a prefix. By default, large prefixes are divided further than small ones.",
 )
 @click.option("--revision", "at", default=None, type=int, help="Show the keys as of this revision.")
-@click.option("--limit", default=None, type=click.IntRange(1), help="Maximum number of keys.")
+@click.option("--limit", default=None, type=click.IntRange(1), help="Show at most this many keys.")
 def show(
     call: Invocation,
     url: str | None,

@@ -12,6 +12,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 
@@ -29,7 +30,10 @@ if TYPE_CHECKING:
     help="File with the CA certificates to trust.",
 )
 @click.option(
+    "--private-key",
     "--key",
+    "key",
+    cls=RenamedOption,
     type=click.Path(path_type=Path),
     help="The key of the certificate.  [default: the key file next to it]",
 )
@@ -39,8 +43,10 @@ if TYPE_CHECKING:
     help="What the certificate is for.  [default: guessed from the file name]",
 )
 @click.option(
+    "--san",
     "--host",
     "hosts",
+    cls=RenamedOption,
     multiple=True,
     help="A name or address that the certificate must cover. Can be repeated.",
 )

@@ -65,7 +65,9 @@ PARTS = ("C", "ST", "L", "O", "OU")
     default=None,
     help="How long the certificate is valid.  [default: as long as those of members]",
 )
-@click.option("--force", is_flag=True, help="Replace files that were not issued by this command.")
+@click.option(
+    "--force", is_flag=True, help="Replace files even if this command has not issued them."
+)
 def client(
     call: Invocation,
     name: str,

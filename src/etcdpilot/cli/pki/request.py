@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import shown
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import (
     FILE,
     OUTPUT,
@@ -35,8 +36,10 @@ if TYPE_CHECKING:
     help="Copy the requests to this directory.",
 )
 @click.option(
+    "--new-address",
     "--address",
     "addresses",
+    cls=RenamedOption,
     multiple=True,
     metavar="NAME=HOST",
     help="Request certificates for a member that you will add on this host, or move to it. Can be repeated.",
@@ -70,7 +73,7 @@ def read_addresses(arguments: tuple[str, ...]) -> dict[str, tuple[str, ...]]:
                 raise ValueError("write NAME=HOST, such as etcd-3=10.0.1.13")
             by_member[name] = (*by_member.get(fields.name(name), ()), fields.certificate_name(host))
         except ValueError as error:
-            raise click.BadParameter(f"{error}.", param_hint="--address") from None
+            raise click.BadParameter(f"{error}.", param_hint="--new-address") from None
     return by_member
 
 

@@ -87,7 +87,7 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
 
 
 def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> Advice:
-    lines: list[Advice | Command] = ["\nCheck it:    " + Command("health")]
+    lines: list[Advice | Command] = ["\nCheck it:    " + Command("doctor --deep")]
     if new_ca and chosen.wanted.issues_certificates:
         who = "Every other client" if chosen.wanted.consumers else "Every client"
         lines += [

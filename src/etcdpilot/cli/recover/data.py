@@ -14,6 +14,7 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.backup_stores import Finder, with_keys
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.recoveries import ACCEPT_DATA_LOSS, MEMBER, recover_cluster
 from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
@@ -43,7 +44,10 @@ NEW_FILE = click.Path(dir_okay=False, path_type=Path)
     help="With PATH: the WAL of the member, if it is elsewhere.",
 )
 @click.option(
+    "--key-list",
     "--keys",
+    "keys",
+    cls=RenamedOption,
     type=NEW_FILE,
     help="With PATH: list every key as certain or doubtful in this file, as JSON lines.  "
     "[default: OUT.keys.jsonl, if a key is doubtful]",
@@ -88,7 +92,7 @@ def data(
     of_file = {
         "--out": out,
         "--wal-dir": wal_dir,
-        "--keys": keys,
+        "--key-list": keys,
         "--committed-only": committed_only,
     }
     of_cluster = {"--lost": lost, "--member": member, "--keep-revisions": keep_revisions}

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.groups import Verbs
+from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.addresses import MemberUrl, bracketed
@@ -26,8 +26,17 @@ def discovery() -> None:
     "--listen", default="127.0.0.1:2381", show_default=True, help="ADDRESS:PORT to listen on."
 )
 @click.option("--data", default=None, help="File for the tokens.  [default: ./discovery.sqlite3]")
-@click.option("--cert", default="", help="Certificate, to serve over TLS.")
-@click.option("--key", default="", help="Key of the certificate.")
+@click.option(
+    "--tls-cert",
+    "--cert",
+    "cert",
+    cls=RenamedOption,
+    default="",
+    help="Certificate, to serve over TLS.",
+)
+@click.option(
+    "--tls-key", "--key", "key", cls=RenamedOption, default="", help="Key of the certificate."
+)
 @click.option(
     "--public",
     default="",
@@ -58,7 +67,9 @@ def serve(
     from etcdpilot.features.discovery.service import serve as serve_it
 
     if bool(cert) != bool(key):
-        raise SpecError("--cert and --key must be used together.", remedy="Pass both, or neither.")
+        raise SpecError(
+            "--tls-cert and --tls-key must be used together.", remedy="Pass both, or neither."
+        )
     host, port = address(listen)
     if not public and host in ("0.0.0.0", "::"):
         raise SpecError(
@@ -84,7 +95,14 @@ def serve(
 
 @discovery.command()
 @click.option(
-    "--size", type=click.IntRange(1, 64), default=3, show_default=True, help="Number of members."
+    "--members",
+    "--size",
+    "size",
+    cls=RenamedOption,
+    type=click.IntRange(1, 64),
+    default=3,
+    show_default=True,
+    help="Number of members.",
 )
 @click.option("--url", default=None, help="Create the token at this discovery service.")
 @click.option(
@@ -96,7 +114,7 @@ def serve(
 @click.option(
     "--endpoints",
     default=None,
-    help="Create the token in an etcd, for members of etcd 3.6 or newer.",
+    help="Client URLs of an etcd that keeps the token, for members of etcd 3.6 or newer.",
 )
 @click.option("--cacert", default=None, help="CA certificate to verify the service or etcd.")
 @click.option("--cert", default=None, help="Client certificate for --endpoints.")

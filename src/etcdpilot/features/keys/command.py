@@ -16,7 +16,7 @@ import click
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import with_keys
-from etcdpilot.console.groups import Verbs
+from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.features.keys.arguments import (
     PREFIX,
@@ -348,7 +348,13 @@ def history(
     "source", metavar="FILE", type=click.Path(exists=True, dir_okay=False, path_type=Path)
 )
 @click.option(
-    "--prefix", default=FLANNEL_PREFIX, show_default=True, help="The --etcd-prefix of flannel."
+    "--etcd-prefix",
+    "--prefix",
+    "prefix",
+    cls=RenamedOption,
+    default=FLANNEL_PREFIX,
+    show_default=True,
+    help="As the option of flannel.",
 )
 def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
     """Check flannel's network configuration in a file, and write it to the key PREFIX/config."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import shown
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import (
     OUTPUT,
     Invocation,
@@ -33,10 +34,15 @@ PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
 @click.command()
 @click.argument("files", nargs=-1, required=True, type=click.Path())
 @click.option(
-    "--etcd", "release", metavar="VERSION", help="The release of etcd.  [default: all since 3.4]"
+    "--etcd-version",
+    "--etcd",
+    "release",
+    cls=RenamedOption,
+    metavar="VERSION",
+    help="The release of etcd.  [default: all since 3.4]",
 )
 @click.option("--fix", is_flag=True, help="Write the corrections into the files.")
-@click.option("--yes", "-y", is_flag=True, help="With --fix: do not ask.")
+@click.option("--yes", "-y", cls=RenamedOption, is_flag=True, help="With --fix: do not ask.")
 @shared(OUTPUT)
 def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: bool) -> None:
     """Find what would fail in hand-written files for etcd, and show how to correct it.
@@ -111,7 +117,7 @@ def wanted_releases(text: str | None) -> Releases:
     try:
         return (Version.parse(completed(text)),)
     except ValueError as error:
-        raise SpecError(f"--etcd: {error}.") from None
+        raise SpecError(f"--etcd-version: {error}.") from None
 
 
 def write(changed: list[tuple[Document, Document]], *, yes: bool) -> None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, from_anywhere, opened
-from etcdpilot.console.groups import Verbs
+from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.invocation import (
     ENDPOINTS_ONLY,
     FILE,
@@ -137,7 +137,7 @@ def grafana(call: Invocation, without_export: bool) -> None:
     default=LISTEN,
     show_default=True,
     metavar="ADDRESS:PORT",
-    help="Where Prometheus gets the metrics.",
+    help="Address to listen on, for Prometheus.",
 )
 @click.option(
     "--textfile",
@@ -145,7 +145,10 @@ def grafana(call: Invocation, without_export: bool) -> None:
     help="Write the metrics into this file once, for the textfile collector of node_exporter. `-` prints them.",
 )
 @click.option(
+    "--interval",
     "--every",
+    "every",
+    cls=RenamedOption,
     type=click.FloatRange(1),
     default=60.0,
     show_default=True,

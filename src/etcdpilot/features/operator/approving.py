@@ -178,7 +178,7 @@ async def plan_or_carry_out(
             await execute(cluster.file, cluster.state, change_for(wish.change), gate)
             drop_proposal(StateFolder(cluster.state), wish.change.key)
         elif (request := read_request(wish.request)).verb == DESTROY:
-            await destroy(cluster.file, cluster.state, frozenset(request.values("--gone")), gate)
+            await destroy(cluster.file, cluster.state, frozenset(request.values("--lost")), gate)
         elif request.verb == RECOVER_QUORUM:
             await recover(request, cluster, gate)
         else:

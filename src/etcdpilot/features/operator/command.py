@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.groups import Verbs
+from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import StalePlanError
@@ -32,8 +32,10 @@ IMAGE = Matching(
     "image", r"\w[\w./:@-]{0,500}", "the name of an image, such as example.com/etcdpilot:1"
 )
 WATCH = click.option(
+    "--watch-namespace",
     "--watch",
     "watched",
+    cls=RenamedOption,
     multiple=True,
     type=NAMESPACE,
     help="Manage only the clusters in this namespace. Can be repeated.  [default: all]",

@@ -15,9 +15,9 @@ AT, REVISION = "--at", "--revision"
 OPTIONS = {
     RESTORE: (AT, REVISION, "--ignore-hash", "--lost", "--keep-revisions", "--of-another-cluster"),
     RECOVER_QUORUM: ("--lost", "--member", "--keep-revisions", "--accept-data-loss"),
-    DESTROY: ("--gone",),
+    DESTROY: ("--lost",),
 }
-TAKE_VALUES = dict.fromkeys(("--lost", "--member", "--gone"), "a member") | {
+TAKE_VALUES = dict.fromkeys(("--lost", "--member"), "a member") | {
     AT: "a time",
     REVISION: "a revision",
 }
@@ -69,6 +69,7 @@ def read_request(text: str) -> OperatorRequest:
     options = []
     while words:
         name = words.pop(0)
+        name = "--lost" if name == "--gone" else name  # its former name
         if name not in OPTIONS[verb]:
             raise wrong(text, f"{name[:40]!r} is not one of: {', '.join(OPTIONS[verb])}.")
         if name in TAKE_VALUES and not words:

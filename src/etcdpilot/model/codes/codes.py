@@ -42,7 +42,7 @@ PROMISES: dict[str, Explanation] = {
         "A healthy member would leave before its replacement has joined.",
         "Until the new member votes, the cluster survives fewer failures than usual.",
         "Put the replacement on another host: "
-        + Command("member replace NAME --host HOST")
+        + Command("member replace NAME HOST")
         + ". Or accept the risk: run the refused command again with `--allow-reduced-redundancy`.",
     ),
     "I4": Explanation(
@@ -90,7 +90,7 @@ PROMISES: dict[str, Explanation] = {
         "Start the member that is down with "
         + Command("apply")
         + ". If its machine is gone for good: "
-        + Command("member replace NAME --host HOST")
+        + Command("member replace NAME HOST")
         + ".",
     ),
     "I9": Explanation(
@@ -149,7 +149,7 @@ PROMISES: dict[str, Explanation] = {
         "A host that the change needs cannot be reached, so nothing was changed.",
         "A member on that host may still run. Changing the others without it could split the cluster.",
         "Read the reason in the message, and try to log in to the host with `ssh`. If the machine is gone for "
-        "good, put its member on another host: " + Command("member replace NAME --host HOST") + ".",
+        "good, put its member on another host: " + Command("member replace NAME HOST") + ".",
     ),
     "I19": Explanation(
         "Only upgrades and downgrades that etcd supports",

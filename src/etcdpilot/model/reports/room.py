@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 NAMED_PREFIXES, NAMED_SHARE = 5, 0.02
 MUCH_HISTORY = 0.15  # of the bytes in use; less may be an error of the estimate
 EVENTS = b"/registry/events/"
-COMPACT_ALL = Command("recover nospace --keep-revisions 0")
+COMPACT_ALL = Command("recover nospace --keep-history 0")
 DELETE_HISTORY = Remedy(
     "Delete the whole history. A backup is taken first, and watchers that are behind must start again:",
     COMPACT_ALL,

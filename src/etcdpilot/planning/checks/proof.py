@@ -44,7 +44,7 @@ def alarm_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Ref
             f"{raised} is raised.",
             Remedy(
                 "Repair that first:",
-                Command("recover nospace") if "NOSPACE" in raised else Command("health"),
+                Command("recover nospace") if "NOSPACE" in raised else Command("doctor --deep"),
             ),
             "I22",
         )

@@ -192,7 +192,7 @@ def out_of_reach_refusals(
             "The data of every member must be checked or converted first.",
             Remedy(
                 "Start the host, then run this again. If the machine is gone for good, replace the member first:",
-                Command("member replace {} --host HOST", out_of_reach[0]),
+                Command("member replace {} HOST", out_of_reach[0]),
             ),
             "I19",
         )

@@ -150,7 +150,7 @@ def with_quorum(
     for name in named(members, Condition.MISSING):
         yield Remedy(
             f"If the machine of {name} is gone for good, replace it:",
-            Command("member replace {} --host HOST", name),
+            Command("member replace {} HOST", name),
         )
 
 

@@ -122,7 +122,7 @@ def ways_to_replace(refused: Plan, inputs: PlanningInput) -> Iterator[Advice]:
     is_gone = lost[0] in inputs.observed.unreachable
     yield Remedy(
         f"If {lost[0]} is lost for good, replace it. The other changes follow afterwards:",
-        Command("member replace {}", lost[0]).plus("--host HOST" if is_gone else ""),
+        Command("member replace {}", lost[0]).plus("HOST" if is_gone else ""),
     )
 
 

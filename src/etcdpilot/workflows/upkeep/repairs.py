@@ -85,7 +85,7 @@ async def repair(cluster: MaintainedCluster, change: AutomaticChange, used: set[
         f"{change.title}. No spare host is left.",
         remedy=Remedy(
             "Name another one in the cluster file, as upkeep.spare, or replace the member yourself:",
-            Command("member replace {} --host HOST", change.member),
+            Command("member replace {} HOST", change.member),
         ),
     )
     for host in free_spares(cluster.wanted, cluster.policy):

@@ -214,7 +214,7 @@ def remove_learner(change: AutomaticChange) -> Change:
 
 
 def replace_dead_member(change: AutomaticChange) -> Change:
-    """As `member replace --host`, but only while the member is dead, and without other changes."""
+    """As `member replace NAME HOST`, but only while the member is dead, and without other changes."""
     name, host = change.member, change.host
     is_written = False  # whether the cluster file names the new host already
 
@@ -248,7 +248,7 @@ def replace_dead_member(change: AutomaticChange) -> Change:
                 f"The spare host {host} for {name} cannot be reached.",
                 remedy=Remedy(
                     "Make it reachable, or use another host:",
-                    Command("member replace {} --host HOST", name),
+                    Command("member replace {} HOST", name),
                 ),
             )
         if context.wanted.pods is not None and context.wanted.pods.resource:
