@@ -12,7 +12,6 @@ from etcdpilot.cli.main import main
 WITHOUT_JSON = {
     "it is interactive": ("dashboard",),
     "it has no JSON yet": (
-        "backup stream",
         "state export",
         "state import",
         "state new-key",
@@ -87,6 +86,7 @@ LOCAL = {
     "backup diff": "latest latest",
     "backup drill": "",
     "backup show": "latest",
+    "backup stream": "--timeout 3",
     "backup verify": "",
     "check hosts": "",
     "check perf": "--seconds 3 --busy",

@@ -8,10 +8,10 @@ VARIABLES = {
     "ETCDPILOT_OUTPUT": "`human` or `json`, as `-o`.",
     "ETCDPILOT_FORMER_NAMES": "With `1`, JSON output names steps and events as commit 804df4f did, such as "
     "`MakeAuthorities` for `CreateAuthorities`, and `stale` for `planbecamestale`.",
-    "ETCDPILOT_ETCD": "Path of the etcd binary for new clusters on this machine, like the option `--etcd-dir` of `etcdpilot up`.",
+    "ETCDPILOT_ETCD": "Path of the etcd binary for new clusters on this machine, like `etcdpilot up --etcd-dir`.",
     "ETCDPILOT_ARCHIVE": "Address or path of the archive from which etcdpilot gets etcd, instead of etcd's official "
     "one. `{version}` and `{arch}` are filled in. The archive's SHA-256 may follow as `#sha256=…`.",
-    "ETCDPILOT_BACKUPS": "Where backups are, as `--to` and `--from` of `etcdpilot backup`.",
+    "ETCDPILOT_BACKUPS": "Where backups are, as `--store` of `etcdpilot backup`.",
     "ETCDPILOT_PASSWORD": "The password of the etcd user in `--user NAME`.",
     "ETCDPILOT_PASSPHRASE": "The passphrase for encrypted copies of the state directory (`etcdpilot state`).",
     "ETCDPILOT_CA_PASSPHRASE": "The passphrase of the CA keys, if they are encrypted.",

@@ -35,6 +35,7 @@ from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import BACKUP_MANIFEST
+from etcdpilot.model.sentences import quoted
 
 WITHOUT_CHECKSUM = (
     "It has no checksum, like a copy of member/snap/db. Damage inside a value cannot be seen, and the newest writes "
@@ -180,12 +181,32 @@ class NoBackup(SpecError):
     """The store has none of this cluster."""
 
 
+async def _no_such_backup(name: str, store: SnapshotStore, cluster: str) -> SpecError:
+    from difflib import get_close_matches
+
+    files = sorted(each.name for each in await store.list(f"{cluster}/"))
+    names = [x.removesuffix(".json") for x in files if x.endswith(".json") and x.count("/") == 1]
+    near = get_close_matches(name, names, n=3, cutoff=0.8)
+    shown = ", ".join(map(quoted, near or names[-3:]))
+    return SpecError(
+        f"There is no backup {quoted(name)} in {store.url}.",
+        why=shown and f"The {'nearest names' if near else 'newest ones'}: {shown}.",
+        remedy=Remedy("To list all:", Command("backup list")),
+    )
+
+
 async def _manifest_named(word: str, store: SnapshotStore, cluster: str) -> Manifest:
     """`latest` may be one that is not trusted. It is refused then, and not passed over: the user
     would get older data without knowing why."""
     if word != "latest":
         name = stem_of(word).removesuffix(".json")
-        return await read_manifest(store, f"{name if '/' in name else f'{cluster}/{name}'}.json")
+        name = name if "/" in name else f"{cluster}/{name}"
+        try:
+            return await read_manifest(store, f"{name}.json")
+        except NoBucket:
+            raise
+        except NotThere:
+            raise await _no_such_backup(name, store, cluster) from None
     stored = await backups(store, cluster)
     every = sorted(
         (*stored.backups, *(manifest for manifest, _ in stored.untrusted)),

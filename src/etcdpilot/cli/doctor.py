@@ -46,7 +46,8 @@ from etcdpilot.model.errors import SpecError
 @click.option(
     "--deep",
     is_flag=True,
-    help="Also test reading and writing, compare the data of all members, and read all keys: what fills the database, leaked leases, and Kubernetes objects that "
+    help="Also test reading and writing, compare the data of all members, and read all keys: "
+    "what fills the database, leaked leases, and Kubernetes objects that "
     "cannot be decoded. Writes and deletes one key. Can take minutes.",
 )
 @shared(ENDPOINTS)

@@ -21,7 +21,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 )
 def journal(call: Invocation, last: int) -> None:
     """Show what was done to the cluster, when, and by whom. Times are in UTC."""
-    from etcdpilot.console.journal import journal_line
+    from etcdpilot.console.journal import journal_lines
     from etcdpilot.workflows.history import history_of
 
     chosen = call.select_cluster(needs_hosts=False)
@@ -29,7 +29,7 @@ def journal(call: Invocation, last: int) -> None:
     if call.wants_json:
         click.echo(json.dumps([asdict(entry) for entry in history.entries[-last:]], indent=2))
     else:
-        lines = (journal_line(*step) for step in history.steps[-last:])
+        lines = journal_lines(history.steps[-last:])
         click.echo("\n".join(lines) or "Nothing was done yet.")
         for warning in () if history.steps else chosen.warnings:  # no plan has shown them yet
             click.echo(f"! {warning}", err=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import click
@@ -12,6 +13,7 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import Finder, with_keys
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.dialog import Terminal
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import (
     DIFF,
     EVENTS,
@@ -34,6 +36,7 @@ from etcdpilot.console.restores import (
     LOST,
     MEANT,
     after_text,
+    backup_text,
     confirm_restore,
 )
 from etcdpilot.console.selecting import select_cluster
@@ -52,18 +55,23 @@ from etcdpilot.workflows.selected import SelectedCluster
 @revision_option("Restore the cluster as it was at")
 @IGNORE_HASH
 @click.option(
+    "--into",
     "--to",
     "into",
+    cls=RenamedOption,
     default=None,
     metavar="CLUSTER.YAML",
     help="File of the cluster to restore into.  [default: this cluster]",
 )
 @click.option(
+    "--store",
     "--from",
     "url",
+    cls=RenamedOption,
     envvar="ETCDPILOT_BACKUPS",
     default=None,
-    help="Where backups are: a directory, or a URL with s3://, gs:// or az://.",
+    help="Where backups are: a directory, or a URL with s3://, gs:// or az://.  [default: the store in the cluster "
+    "file, or the state directory]",
 )
 @with_keys
 @LOST
@@ -132,6 +140,8 @@ def restore(
         async with snapshot_or_moment(finder, word, moment, ignore_hash=ignore_hash) as found:
             if word == "latest" and not into and (advice := later_recording(finder, found)):
                 say(advice, err=True)
+            if found.manifest is not None and moment is None and call.prints_text:
+                say(backup_text(found.name, found.manifest, datetime.now(UTC)))
             terms = terms_for(
                 source_state(call),
                 found.manifest,
@@ -148,10 +158,10 @@ def restore(
         click.echo(f"Continuing the interrupted restore of {clean(source.name)}.", err=True)
         continues = True
     elif continues and (last := completed_restore(chosen.state)):
-        if call.prints_text:
-            click.echo(
-                f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
-            )
+        call.print_result(
+            {"cluster": chosen.wanted.name, "changes": False},
+            f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete.",
+        )
         return
     asyncio.run(restore_from(None) if continues else restore_named(snapshot_name or ""))
     if call.prints_text:

@@ -55,11 +55,13 @@ def load(text: str, file_name: str = "cluster.yaml", folder: str = ".") -> Loade
     return Loaded(build(resolved), warnings_of(resolved))
 
 
-def resolve(text: str, file_name: str = "cluster.yaml", folder: str = ".") -> Document:
+def resolve(
+    text: str, file_name: str = "cluster.yaml", folder: str = ".", *, skips_options: bool = False
+) -> Document:
     """The content with all defaults, as a document that can be saved as JSON. Raises SpecError with
     all problems."""
     tree = _tree(text, file_name)
-    report = Report()
+    report = Report(skips_options=skips_options)
     document = _checked(tree, str(FilePath(folder).absolute()), report)
     problems = [_problem(file_name, tree, path, what) for path, what in report.problems]
     problems += [

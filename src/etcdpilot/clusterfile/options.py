@@ -60,7 +60,8 @@ def checked(options: Options, path: Path, version: Version | None, report: Repor
     good: Options = {}
     for key, text in options.items():
         if why := why_option_is_owned(key) or why_unknown(key, version):
-            report.error((*path, key), why)
+            if not report.skips_options:
+                report.error((*path, key), why)
             continue
         try:
             good[key] = canonical(key, text, version)

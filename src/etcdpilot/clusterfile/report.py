@@ -16,6 +16,7 @@ class Report:
     problems: list[tuple[Path, str]] = field(default_factory=list)
     unread: list[Path] = field(default_factory=list)  # paths of values that could not be read
     warnings: list[tuple[Path, str]] = field(default_factory=list)
+    skips_options: bool = False  # those that etcd does not know are left out, and are no problem
 
     def unreadable(self, path: Path, what: str) -> None:
         self.unread.append(path)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from functools import partial
@@ -27,22 +27,18 @@ if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import Manifest
 
 
-def store_option(name: str, other: str) -> Callable[[Callback], Callback]:
-    return click.option(
-        name,
-        other,
-        "url",
-        cls=RenamedOption,
-        envvar="ETCDPILOT_BACKUPS",
-        default=None,
-        metavar="PLACE",
-        help="Where backups are: a directory, or a URL with s3://, gs:// or az://.  [default: the store in the cluster "
-        "file, or the state directory]",
-    )
-
-
-with_store = store_option("--from", "--to")
-with_target = store_option("--to", "--from")
+with_store = click.option(
+    "--store",
+    "--from",
+    "--to",
+    "url",
+    cls=RenamedOption,
+    envvar="ETCDPILOT_BACKUPS",
+    default=None,
+    metavar="PLACE",
+    help="Where backups are: a directory, or a URL with s3://, gs:// or az://.  [default: the store in the cluster "
+    "file, or the state directory]",
+)
 
 
 def remember_for_reading(ctx: click.Context, option: click.Parameter, value: Any) -> None:

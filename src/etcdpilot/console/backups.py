@@ -50,6 +50,7 @@ def saved_text(saved: Saved) -> str:
         f"    from {clean(manifest.member)}, etcd {clean(manifest.etcd_version)}, in {manifest.duration.total_seconds():.2f} s",
         f"  verified: SHA-256, every page, {keys}",
     ]
+    lines += [f"  name: {clean(manifest.name)}"] if "://" in saved.where else []
     lines += [f"  {v2_text(manifest.v2)}"] if manifest.v2 else []
     lines += [f"  {encryption_text(manifest)}"] if manifest.signature else []
     lines += [f"  copied to {clean(saved.copy)}"] if saved.copy else []

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from datetime import datetime
 
-from etcdpilot.console.text import clean, mark
+import click
+
+from etcdpilot.console.text import clean, mark, wrapped
 from etcdpilot.state.journal import JournalEntry
 
 
@@ -18,4 +21,16 @@ def journal_line(start: JournalEntry, end: JournalEntry | None) -> str:
     else:
         result = end.event
     why = f": {clean(end.why)}" if end and end.why else ""
-    return f"{at:%Y-%m-%d %H:%M:%S}  {clean(start.by)}  {mark(good)} {result:<10}  {clean(start.step)}{why}"
+    head = f"{at:%Y-%m-%d %H:%M:%S}  {clean(start.by)}  {mark(good)} {result:<10}  "
+    room = " " * len(click.unstyle(head))
+    return head + wrapped(room, f"{clean(start.step)}{why}").removeprefix(room)
+
+
+def journal_lines(steps: Iterable[tuple[JournalEntry, JournalEntry | None]]) -> Iterator[str]:
+    """The steps of each run stand below its command."""
+    run = ""
+    for start, end in steps:
+        if start.run != run and start.command:
+            run = start.run
+            yield click.style(f"{clean(start.command)}:", bold=True)
+        yield journal_line(start, end)

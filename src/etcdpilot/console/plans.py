@@ -56,7 +56,7 @@ def plan_text(plan: Plan, *, details: bool = False) -> str:
     now = "now " if plan.start.states else ""
     frees = any(isinstance(each.step, FreeHosts) for each in plan.steps)
     quorum = "" if frees and not plan.start.states else quorum_text(plan.start.quorum)
-    lines.append(f"{plan.cluster}: {steps}    {now}{quorum}".rstrip())
+    lines.append(wrapped("", f"{plan.cluster}: {steps}    {now}{quorum}".rstrip()))
     lines += [f"  {each}" for each in option_changes(plan.changes)]
     lines += step_lines(plan, details=details)
     if details:
@@ -193,7 +193,7 @@ def first_commands(wanted: ClusterSpec) -> str:
     shell = f'eval "$({as_called(Command("env"))})"'
     lines = {
         as_called(Command("kv put hello world")): "write a key",
-        as_called(Command("doctor --deep")): "check the cluster",
+        as_called(Command("doctor")): "check the cluster",
         shell: "set up this shell for etcdctl",
         client: "certificate for your own program",
     }

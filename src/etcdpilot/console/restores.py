@@ -8,13 +8,16 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.dialog import Question, confirm, confirm_name
-from etcdpilot.console.text import clean
+from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.steps.restore_steps import PrepareData
-from etcdpilot.model.units import plural
+from etcdpilot.model.units import briefly, plural
 
 if TYPE_CHECKING:
+    from datetime import datetime
+
+    from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.state.restoring import Restore
@@ -73,6 +76,13 @@ def confirm_restore(meant: str | None, *, yes: bool) -> Question:
     return ask
 
 
+def backup_text(name: str, manifest: Manifest, now: datetime) -> str:
+    age, keys = briefly(now - manifest.taken_at), plural(manifest.keys, "key")
+    return wrapped(
+        "", f"{clean(name)} is {age} old, and has {keys} at revision {manifest.revision}."
+    )
+
+
 def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     """What to do with the programs that use the cluster."""
     programs = restore.source.programs.after_restore if restore is not None else ()
@@ -80,7 +90,7 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     if restore is not None and restore.bump:
         others = (
             f"The revision was raised to {restore.first_revision}, so that programs that watch keys notice the restore. "
-            "Restart those that do not notice it, such as APISIX."
+            "Restart those that do not notice it."
         )
     lines = ["", f"{wanted.name} is restored and verified."]
     if restore is not None:

@@ -10,12 +10,13 @@ from typing import Any
 
 from click import get_current_context
 
-from etcdpilot.console.advice import select
+from etcdpilot.console.advice import say, select
 from etcdpilot.files.permissions import user_name
 from etcdpilot.files.reading import folder_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.state.directory import state_root
@@ -23,6 +24,11 @@ from etcdpilot.state.records import ADDRESSES, IDENTITY
 from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.state_places import state_of
 
+# The ends of the commands that work although the file has an option that etcd does not know.
+ONLY_LOOK = (
+    *(" status", " doctor", " health", " logs", " top", " journal", " member list"),
+    *(" backup list", " kv get", " kv ls"),
+)
 LOCAL_FOLDER = Path(".etcdpilot")
 RESOURCE = "etcdcluster/"  # what follows it in -f names an EtcdCluster in Kubernetes
 Callback = Callable[..., Any]
@@ -213,4 +219,18 @@ def default_state(path: Path, name: str) -> Path:
 def read(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
     from etcdpilot.workflows.cluster_file import read_file
 
-    return read_file(path)
+    try:
+        return read_file(path)
+    except SpecError as error:
+        ctx = get_current_context(silent=True)
+        if not (error.problems and ctx and ctx.command_path.endswith(ONLY_LOOK)):
+            raise
+        from etcdpilot.workflows.looking_only import read_without_wrong_options
+
+        try:
+            found = read_without_wrong_options(path)
+        except SpecError:
+            raise error from None
+        for problem in error.problems:
+            say(f"! {clean(str(problem))}", err=True)
+        return found

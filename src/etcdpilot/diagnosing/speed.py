@@ -63,15 +63,15 @@ def stalls_of(times: Histogram) -> int:
 def slowness(metrics: MemberMetrics) -> str:
     """What its disk takes too long for; empty if it is fast enough."""
     for what, times, slow, recommended in (
-        ("writes to the log", metrics.wal_fsync, SLOW_SYNC, RECOMMENDED_SYNC),
-        ("commits", metrics.backend_commit, SLOW_COMMIT, RECOMMENDED_COMMIT),
+        ("WAL fsync", metrics.wal_fsync, SLOW_SYNC, RECOMMENDED_SYNC),
+        ("backend commit", metrics.backend_commit, SLOW_COMMIT, RECOMMENDED_COMMIT),
     ):
         needs = f"etcd needs {milliseconds(recommended)} or less"
         longest = slowest(times)
         if longest >= slow:
-            return f"1 of 100 {what} takes longer than {milliseconds(longest)}; {needs}"
+            return f"{what} p99 is above {milliseconds(longest)}; {needs}"
         if times.count >= ENOUGH_SAMPLES and times.mean > recommended:
-            return f"{what} take {milliseconds(times.mean)} on average; {needs}"
+            return f"a {what} takes {milliseconds(times.mean)} on average; {needs}"
     return ""
 
 

@@ -23,6 +23,7 @@ class JournalEntry:
     event: str
     step: str
     why: str = ""
+    command: str = ""  # of a step that has started; earlier releases did not record it
 
 
 class Journal:
@@ -39,6 +40,7 @@ class Journal:
             "event": event,
             "step": step,
         }
+        entry |= {"command": self.state.command} if event == "started" else {}
         line = json.dumps({**entry, "why": why} if why else entry) + "\n"
         self.state.append(JOURNAL, line.encode())
 

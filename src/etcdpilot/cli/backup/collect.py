@@ -11,7 +11,7 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import BackupLocation, find_where, with_target
+from etcdpilot.console.backup_stores import BackupLocation, find_where, with_store
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command, Remedy
@@ -19,7 +19,7 @@ from etcdpilot.model.advice import Command, Remedy
 
 @click.command()
 @shared(FILE, OUTPUT)
-@with_target
+@with_store
 @click.option(
     "--prune",
     "pruning",

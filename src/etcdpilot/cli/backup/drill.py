@@ -24,7 +24,7 @@ from etcdpilot.console.moments import (
     snapshot_or_moment,
 )
 from etcdpilot.console.selecting import select_cluster
-from etcdpilot.console.text import clean, mark
+from etcdpilot.console.text import clean, mark, marked, wrapped
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
@@ -153,6 +153,7 @@ def as_text(found: Drilled) -> str:
     what = f"{plural(comparison.keys, 'key')}, {plural(comparison.leases, 'lease')}, {plural(comparison.users, 'user')}"
     head = f"{clean(found.name)} was restored with etcd {found.etcd} in {found.seconds:.1f} s"
     if found.holds:
-        return f"{mark(True)} {head}\n  {what}: each equals the snapshot's. The temporary cluster was removed."
+        equal = f"{what}: each equals the snapshot's. The temporary cluster was removed."
+        return f"{marked(True, head)}\n{wrapped('  ', equal)}"
     lines = [f"{mark(False)} {head}, but it differs from the snapshot"]
     return "\n".join([*lines, *(f"  {clean(each)}" for each in comparison.differences)])

@@ -10,7 +10,7 @@ import click
 
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
-from etcdpilot.console.backup_stores import find_where, with_target
+from etcdpilot.console.backup_stores import find_where, with_store
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 @click.command()
 @shared(FILE, OUTPUT, ENDPOINTS)
-@with_target
+@with_store
 @click.argument(
     "target", metavar="[FILE]", required=False, type=click.Path(dir_okay=False, path_type=Path)
 )

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.backup_stores import with_target
+from etcdpilot.console.backup_stores import with_store
 from etcdpilot.console.endpoints import opened
-from etcdpilot.console.invocation import FILE, Invocation, shared
+from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.stream import in_utc
@@ -27,8 +27,8 @@ FILE_SECONDS = 5.0
 
 
 @click.command()
-@shared(FILE)
-@with_target
+@shared(FILE, OUTPUT)
+@with_store
 def stream(call: Invocation, url: str | None) -> None:
     """Record every change, so that the cluster can be restored to any moment. Runs until Ctrl-C.
 
@@ -44,7 +44,7 @@ async def until_stopped(call: Invocation, url: str | None) -> None:
         asyncio.get_running_loop().add_signal_handler(number, recording.cancel)
     with suppress(asyncio.CancelledError):
         await recording
-    log("Stopped.")
+    log_line(call, "Stopped.")
 
 
 async def follow_the_file(call: Invocation, url: str | None) -> None:
@@ -54,6 +54,7 @@ async def follow_the_file(call: Invocation, url: str | None) -> None:
     from etcdpilot.workflows.streaming import record_selected
 
     chosen, reached = call.select_cluster(needs_hosts=False), call.choose_cluster()
+    log = partial(log_line, call)
 
     async def await_change() -> None:
         nonlocal chosen, reached
@@ -99,6 +100,7 @@ def has_usable_logins(chosen: SelectedCluster) -> bool:
         return False
 
 
-def log(text: str) -> None:
+def log_line(call: Invocation, text: str) -> None:
     with suppress(OSError):  # a full disk or a closed pipe must not end the recording
-        click.echo(f"{in_utc(datetime.now(UTC))}  {clean(text)}")
+        now = datetime.now(UTC)
+        call.print_result({"at": now, "message": text}, f"{in_utc(now)}  {clean(text)}")

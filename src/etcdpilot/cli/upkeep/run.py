@@ -22,6 +22,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.looking import find_diagnosis, once
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.maintenance import Task, TaskResult
+from etcdpilot.model.reports.progress import report
 from etcdpilot.workflows.selected import SelectedCluster, require_records
 
 if TYPE_CHECKING:
@@ -77,6 +78,7 @@ def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: boo
     require_records(chosen, "This cluster cannot be maintained from here.")
 
     def show(result: TaskResult) -> None:
+        report(None)
         if call.prints_text:
             say(texts.result_text(result))
 

@@ -244,8 +244,8 @@ def elections_alert(cluster: MonitoredCluster) -> Alert:
 def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
     of = Series(cluster)
     for name, metric, slow, recommended, what in (
-        ("EtcdSlowDisk", FSYNC, SLOW_SYNC, RECOMMENDED_SYNC, "writes to the log"),
-        ("EtcdSlowCommits", COMMIT, SLOW_COMMIT, RECOMMENDED_COMMIT, "commits of the database"),
+        ("EtcdSlowDisk", FSYNC, SLOW_SYNC, RECOMMENDED_SYNC, "WAL fsync"),
+        ("EtcdSlowCommits", COMMIT, SLOW_COMMIT, RECOMMENDED_COMMIT, "Backend commit"),
     ):
         mean = f"{rate(of(metric + '_sum'))} / {rate(of(metric + '_count'))}"
         enough = f"sum {EACH} (increase({of(metric + '_count')}[5m])) >= {ENOUGH_SAMPLES}"
@@ -255,7 +255,7 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
             5 * MINUTE,
             WARNING,
             "{{ $labels.member }} has a slow disk.",
-            f"More than 1 of 100 {what} take longer than {slow * 1000:.0f} ms, or they take more than "
+            f"{what} p99 is above {slow * 1000:.0f} ms, or it takes more than "
             f"{recommended * 1000:.0f} ms on average. When disks stall, the cluster elects a new leader. Give etcd an "
             "SSD of its own, and check what else writes to this disk.",
             cluster.line(Command("doctor")),
@@ -268,7 +268,7 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         5 * MINUTE,
         WARNING,
         "Messages between {{ $labels.member }} and other members take long.",
-        f"More than 1 of 10 round trips take longer than {SLOW_ROUND_TRIP * 1000:.0f} ms. Each write needs one.",
+        f"Peer round trip p90 is above {SLOW_ROUND_TRIP * 1000:.0f} ms. Each write needs one.",
         cluster.line(Command("doctor")),
         ("CLU-019",),
     )

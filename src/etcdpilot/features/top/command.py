@@ -55,9 +55,9 @@ PIPE_WIDTH, PIPE_HEIGHT = 120, 50
 def top(call: Invocation, no_writes: bool) -> None:
     """Watch a cluster live: members, requests, latencies, and which keys are written most.
 
-    READ is the time of a read that a majority confirms. LOG and COMMIT are the times for writes to
-    etcd's log and commits to its database (99th percentile). Press q to end it. Without a terminal,
-    it prints one view and ends."""
+    READ is the time of a linearizable read. The p99 of WAL fsync and of backend commits is the
+    upper limit of one of etcd's histogram buckets. Press q to end it. Without a terminal, it prints
+    one view and ends."""
     external = call.external.with_password()
     chosen = choose_cluster(call.file, call.state, external)
     on_screen = sys.stdout.isatty() and not call.wants_json
@@ -158,14 +158,16 @@ async def live(chosen: Chosen, external: ExternalCluster, *, no_writes: bool) ->
 
 async def until_members_change(found: Watching, screen: Live, over: asyncio.Event) -> None:
     from rich.console import Group
+    from rich.text import Text
 
-    from etcdpilot.features.top.screen import frame
+    from etcdpilot.features.top.screen import FAINT, frame
 
     known = await found.member_ids()
     for number in count(1):
         view = await found.view()
         width, height = screen.console.size
-        screen.update(Group(*frame(view, width, height)), refresh=True)
+        lines = frame(view, width, height - 1)
+        screen.update(Group(*lines, Text("q: quit", FAINT)), refresh=True)
         with suppress(TimeoutError):
             await asyncio.wait_for(over.wait(), SECONDS)
             return

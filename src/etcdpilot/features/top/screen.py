@@ -66,7 +66,7 @@ def member_lines(view: View, width: int) -> Iterator[Text]:
         Column("MEMBER", name, lambda each: (clean(each.name), "")),
         Column("STATE", 13, lambda each: (each.state, GOOD if each.works else BAD)),
         Column("READ", -8, lambda each: (latency(each.read), "")),
-        Column("LOG", -8, lambda each: timed(each.log, RECOMMENDED_SYNC)),
+        Column("FSYNC P99", -9, lambda each: timed(each.log, RECOMMENDED_SYNC)),
         Column("COMMIT", -8, lambda each: timed(each.commit, RECOMMENDED_COMMIT)),
         Column("DATABASE", -10, database),
         Column("QUOTA", -5, quota),

@@ -214,7 +214,7 @@ def remove_learner(change: AutomaticChange) -> Change:
 
 
 def replace_dead_member(change: AutomaticChange) -> Change:
-    """As `member replace NAME HOST`, but only while the member is dead, and without other changes."""
+    """As `member replace`, but only while the member is dead, and without other changes."""
     name, host = change.member, change.host
     is_written = False  # whether the cluster file names the new host already
 

@@ -1,0 +1,28 @@
+"""What a user gets for a typing error."""
+
+
+def test_a_mistyped_backup_is_an_error_of_the_user_that_names_the_nearest(begin):
+    user = begin()
+    name = user.type("backup save").text.partition("name: ")[2].split()[0]
+    for word in (name[:-1], "nope"):
+        refused = user.type(f"restore {word}")
+        assert refused.code == 2 and "There is no backup" in refused.text
+        assert f"{name}." in refused.text
+    assert user.type(f"restore {name}").code == 0
+
+
+def test_a_misspelled_option_of_etcd_stops_changes_but_not_a_look(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"snapshot-cuont": 5000}
+    for command in ("status", "doctor", "logs etcd-0", "member list"):
+        looked = user.type(command)
+        assert looked.code in (0, 1) and looked.text.count("snapshot-cuont") == 1, looked.text
+    assert [user.type(each).code for each in ("plan", "apply", "restart")] == [2, 2, 2]
+
+
+def test_the_journal_names_the_command_of_each_step(begin):
+    user = begin()
+    user.type("restart --member etcd-1")
+    commands = [line for line in user.type("journal").text.splitlines() if line.endswith(":")]
+    assert commands == ["apply:", "restart:"]
