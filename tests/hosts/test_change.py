@@ -248,7 +248,7 @@ def test_a_cluster_changes_to_https_and_back_during_writes(
     site.write(plain).apply()
     site.write(secret)
     assert site.run_and_kill("before:2", "apply", "--yes").returncode, (
-        "apply must be killed after its first step, which creates the authorities"
+        "apply must be killed after its first step, which creates the CAs"
     )
     site.expire_locks()
     rolled_under_a_writer(site, tmp_path / "there.json")

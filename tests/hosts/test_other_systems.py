@@ -86,7 +86,7 @@ def test_the_plan_and_check_hosts_name_what_a_system_lacks(three_hosts: Lab, tmp
     make_usr_read_only(immutable)
     for said in (site.apply(code=3), site.run("check", "hosts", code=1).stdout):
         assert "The systemd of etcd-0 is too old: it is 219" in said
-        assert "Programs are missing on etcd-1: namei" in said and "util-linux" in said
+        assert "Tools are missing on etcd-1: namei" in said and "util-linux" in said
         assert "etcd-2: /usr/local/bin is read-only" in said and "bin: /opt/bin" in said
     assert all(host.run("ls /etc/etcd", check=False).returncode for host in three_hosts.hosts)
     sparse.run("rm /usr/bin/systemctl")

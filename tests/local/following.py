@@ -112,7 +112,7 @@ WAYS = {
     "a name is missing": issued_again("wrong"),
     "no client usage": issued_again("wrong"),
     "no server usage": issued_again("wrong"),
-    "another authority signed": issued_again("wrong"),
+    "another CA signed": issued_again("wrong"),
     "all certificates have expired": issued_again("server"),
     "a peer certificate has expired": issued_again("peer"),
     "a machine stalls": Way(question="What else uses the machine, and can etcd get a better one?"),

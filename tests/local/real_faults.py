@@ -219,8 +219,8 @@ FAULTS = (
     RealFault("a single voter", by.nothing, "CLU-005", members=1),
     RealFault("a server certificate is not valid yet", by.shows(since=2), "TLS-001", "b", tls=True),
     RealFault("no server usage", by.shows(usages=("client",)), "TLS-004", "b", tls=True),
-    RealFault("another authority signed", by.shows(foreign=True), "TLS-010", "b", tls=True),
-    RealFault("a client of another authority", by.nothing, "CLU-022", tls=True, stranger=True),
+    RealFault("another CA signed", by.shows(foreign=True), "TLS-010", "b", tls=True),
+    RealFault("a client of another CA", by.nothing, "CLU-022", tls=True, stranger=True),
 )
 
 

@@ -165,7 +165,7 @@ def test_a_number_of_members_that_makes_no_cluster_is_refused(folder: Folder, nu
 
 def test_up_warns_about_two_members_and_even_numbers(folder: Folder):
     two = folder.run("up", "two", "--members", "2")
-    assert "tolerate no failure" in two.out and "no failure is tolerated" in two.out
+    assert "tolerate no failure" in two.out and "one more failure stops writes" in two.out
     four = folder.run("up", "four", "--members", "4")
     assert "use an odd number" in four.out and "1 failure is tolerated" in four.out
 

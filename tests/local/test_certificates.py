@@ -205,7 +205,7 @@ def test_a_rotation_stops_after_each_phase_so_that_clients_can_follow(cluster: C
             shutil.copy(f"{cluster.current(name)}.{suffix}", f"{copy}.{suffix}")
 
     said = cluster.run("pki", "rotate-ca", "--until", "trusted", "--yes").out
-    assert "every member trusts the old and the new authority" in said
+    assert "every member trusts the old and the new CA" in said
     assert (cluster.state / "ca.crt").read_bytes().count(b"BEGIN CERTIFICATE") == 2
     assert cluster.run("pki", "status", code=1).out.count("is not finished") == 1
     assert "Nothing to do" in cluster.run("apply", "--yes").out
@@ -220,7 +220,7 @@ def test_a_rotation_stops_after_each_phase_so_that_clients_can_follow(cluster: C
     cluster.run("pki", "rotate-ca", "--until", "issued", "--yes")
     assert not set(cluster.leaves().values()) & set(before.values())
     assert cluster.members() == processes
-    assert "was signed by the old authority" not in cluster.run("pki", "status", code=1).out
+    assert "was signed by the old CA" not in cluster.run("pki", "status", code=1).out
 
     cluster.run("pki", "rotate-ca", "--yes")
     cluster.assert_old_ca_refused()
@@ -335,7 +335,7 @@ def test_replacing_the_ca_stops_before_it_would_lock_out_a_client(cluster: Certi
     flags = ("--endpoints", url, "--cacert", f"{out}/ca.crt", "--cert", f"{out}/billing.crt")
     cluster.run("status", *flags, "--key", f"{out}/billing.key")
     said = cluster.run("pki", "rotate-ca", "--yes").out
-    assert "no member trusts the old authorities any more" in said
+    assert "no member trusts the old CAs any more" in said
     cluster.run("status", *flags, "--key", f"{out}/billing.key")
     assert (out / "ca.crt").read_bytes().count(b"BEGIN CERTIFICATE") == 1
 
@@ -354,7 +354,7 @@ def test_an_interrupted_replacement_of_the_ca_still_waits_for_the_clients(cluste
     else:
         pytest.fail("the certificate was not renewed")
     assert "billing must use the new certificate first" in cluster.run(*rotate, code=3).err
-    assert "no member trusts the old authorities any more" in cluster.run(*rotate).out
+    assert "no member trusts the old CAs any more" in cluster.run(*rotate).out
 
 
 def test_a_client_gets_its_files_and_only_files_of_our_own_are_written_over(cluster: Certified):

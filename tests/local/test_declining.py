@@ -28,7 +28,7 @@ CHANGES = {
     "restart": ("restart",),
     "defrag": ("defrag", "--all"),
     "renew certificates": ("pki", "renew"),
-    "rotate authorities": ("pki", "rotate-ca"),
+    "rotate CAs": ("pki", "rotate-ca"),
     "restore": ("restore", "kept.db"),
 }
 

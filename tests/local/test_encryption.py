@@ -59,13 +59,13 @@ def test_a_local_cluster_changes_to_https_and_back_during_writes(cluster: Cluste
     assert "changes from http to https" in shown, (
         "apply must announce the change, because it affects clients"
     )
-    assert "no failure is tolerated" not in shown and had_quorum(seen)
+    assert "one more failure stops writes" not in shown and had_quorum(seen)
     assert schemes(cluster) == {"https"}
     cluster.assert_healthy_and_unchanged(*NAMES)
     cluster.edit("mode: mutual", "mode: off")
     with cluster.under_load(both_urls(cluster)) as seen:
         shown = cluster.run("apply", "--yes").out
-    assert "every program that can reach a port" in shown and had_quorum(seen)
+    assert "every client that can reach a port" in shown and had_quorum(seen)
     assert schemes(cluster) == {"http"}
     cluster.assert_healthy_and_unchanged(*NAMES)
     arguments = b"".join(

@@ -74,7 +74,9 @@ def test_one_apply_replaces_all_three_members_one_after_the_other(cluster: Clust
     with cluster.under_load() as seen:
         shown = cluster.run("apply", "--yes", *gone).out
     assert "5 voters" not in shown, "the cluster may grow by one member only"
-    assert "no failure is tolerated" not in shown, "the cluster must always tolerate a failure"
+    assert "one more failure stops writes" not in shown, (
+        "the cluster must always tolerate a failure"
+    )
     assert had_quorum(seen)
     cluster.assert_healthy_and_unchanged("etcd-3", "etcd-4", "etcd-5")
 

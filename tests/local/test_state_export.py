@@ -27,7 +27,7 @@ PROD = Identity("prod", "token", "ab", (("a", "01"),), formed=True)
 def state(tmp_path: Path) -> StateFolder:
     made = writing(tmp_path / "one")
     made.write(IDENTITY, PROD)
-    made.write_pair(AUTHORITIES.pair("peer-ca"), KeptPair("certificate", "key of the authority"))
+    made.write_pair(AUTHORITIES.pair("peer-ca"), KeptPair("certificate", "key of the CA"))
     made.write_operator(KeptPair("own", "own key"), "trusted")
     made.write(ISSUED, (*made.read(ISSUED), ("fingerprint", "hash")))
     made.write(ADDRESSES, {"a": ("eth0", "10.0.0.1")})
@@ -47,7 +47,7 @@ def test_what_is_exported_is_there_again_after_the_import(
     state: StateFolder, tmp_path: Path
 ) -> None:
     sealed = export_state(state, "pässphrase")
-    assert b"key of the authority" not in sealed and b"prod" not in sealed
+    assert b"key of the CA" not in sealed and b"prod" not in sealed
     other = writing(tmp_path / "two")
     import_state(other, "prod", opened_export(sealed, "pässphrase", "file"), "file")
     there = contents(state.root)

@@ -594,7 +594,7 @@ class TestWhatDoesNotGoTogether:
             in problems(SMALL + "tls: {files: {server-key: server.crt}}\n")[0]
         )
         assert (
-            "same name as its authority"
+            "same name as its CA"
             in problems(SMALL + "tls: {authority-name: etcd, subject: {CN: etcd}}\n")[0]
         )
         assert "two letters" in problems(SMALL + "tls: {subject: {C: China}}\n")[0]
@@ -671,7 +671,7 @@ class TestWarnings:
         [
             ("tls: {mode: off, key: rsa-2048}\n", "key has no effect while tls.mode is off"),
             ("tls: {mode: off}\n", "can read and write all data"),
-            ("tls: {lifetime: {ca: 1y, leaf: 2y}}\n", "valid longer than their authority"),
+            ("tls: {lifetime: {ca: 1y, leaf: 2y}}\n", "valid longer than their CA"),
             ("hosts: {service: {settings: {Restart: always}}}\n", "restarted again and again"),
             ("hosts: {service: {user: root}}\n", "does not need root"),
             ("hosts: {paths: {data: /tmp/etcd}}\n", "emptied when the machine restarts"),

@@ -443,7 +443,7 @@ async def test_a_plan_is_shown_with_its_steps_and_quorum_before_approval(
     proposal.error, proposal.plan = None, outline(Plan("prod", WELL, tuple(steps)))
     page = await browser.get(f"/c/prod/plan?{action.query}")
     assert "Approve and carry out 1 step" in page.text
-    assert "2 of 3 voters answer, no failure is tolerated" in page.text
+    assert "2 of 3 voters answer, one more failure stops writes" in page.text
     assert shortcomings(page.text) == []
 
 

@@ -115,8 +115,8 @@ async def test_a_second_approval_leads_to_the_run_of_the_first_one(
 @pytest.mark.parametrize(
     ("phase", "question"),
     [
-        (RotationPhase.TRUSTING, "Do all programs have the new ca.crt?"),
-        (RotationPhase.ISSUING, "Do all programs use their new certificates?"),
+        (RotationPhase.TRUSTING, "Do all clients have the new ca.crt?"),
+        (RotationPhase.ISSUING, "Do all clients use their new certificates?"),
     ],
 )
 def test_before_the_next_phase_of_a_rotation_the_page_asks_about_programs(

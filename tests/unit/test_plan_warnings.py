@@ -172,7 +172,7 @@ def test_a_plan_shows_the_quorum_only_after_steps_that_change_it() -> None:
     lines = plan_text(plan).splitlines()
     assert [line for line in lines if "tolerated" in line] == [
         "prod: 2 steps    now 3 of 3 voters answer, 1 failure is tolerated",
-        "     → 2 of 2 voters answer, no failure is tolerated",
+        "     → 2 of 2 voters answer, one more failure stops writes",
     ]
 
 

@@ -111,7 +111,7 @@ def test_purposes_with_the_same_file_share_one_certificate():
 
 def test_two_cas_cannot_issue_the_same_certificate_file():
     names = CertificateFiles("k.pem", "k.key", "k.pem", "k.key")
-    with pytest.raises(ValueError, match="two authorities"):
+    with pytest.raises(ValueError, match="two CAs"):
         files_of(cluster(tls={"files": names}))
 
 

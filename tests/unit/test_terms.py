@@ -8,7 +8,7 @@ from tests.unit.test_suggested_commands import modules
 # A paraphrase, and what to write.
 TERMS = {
     r"(?<![\w./`:-])(?<!unknown )authorit(y|ies)(?![\w/-]|: single)": "CA",
-    r"\bmajority\b": "quorum",
+    r"(?<!^stopped )\bmajority\b": "quorum",
     r"\bconfirmed writes?\b": "acknowledged write",
     r"\b(1|one|99) of (100|a hundred)\b": "p99",
     r"\bwrites to (the|its|etcd's) log\b": "WAL fsync",
@@ -20,8 +20,8 @@ TERMS = {
     r"\b(your|these|all) programs\b|\bprograms (that (use|watch|log in|wait)|such as)\b": "clients",
     r"\betcd('s)? programs?\b|\bprograms? of (etcd|the release)\b|\bof programs$": "binaries",
 }
-# They list keys of files.
-NO_MESSAGES = ("clusterfile/resource.py",)
+# They have keys of files, and the words of plans that earlier releases have saved.
+NO_MESSAGES = ("clusterfile/resource.py", "model/plans/saved_plans.py")
 
 
 def messages_in(module):

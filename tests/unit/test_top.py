@@ -73,7 +73,7 @@ def test_a_member_that_is_down_reduces_the_failure_tolerance() -> None:
     found = view(down(3))
     assert (found.quorum.voters, found.quorum.tolerance) == (3, 0)
     shown = lines(found)
-    assert "no failure is tolerated" in shown[0]
+    assert "one more failure stops writes" in shown[0]
     assert any(line.startswith("m3") and "Connection refused" in line for line in shown)
 
 

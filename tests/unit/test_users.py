@@ -329,7 +329,7 @@ def test_authentication_is_disabled_again_if_the_answer_to_enabling_it_is_lost(
 def test_a_release_that_hides_the_member_list_from_programs_is_refused() -> None:
     simulated = running(AUTH)
     simulated.wanted = replace(simulated.wanted, version=Version(3, 5, 28))
-    assert any("Programs could not work" in each.what for each in simulated.plan().refusals)
+    assert any("Clients could not work" in each.what for each in simulated.plan().refusals)
 
 
 def test_authentication_is_not_enabled_while_a_program_is_unreachable() -> None:

@@ -49,7 +49,7 @@ def not_rolled(host: SecretHost, workload: str, why: str) -> HostFailed:
     return HostFailed(
         host.consumer.title,
         f"{workload} has not restarted with the new Secret {host.secret}: {why}.",
-        why="Other programs and the cluster were not changed after that.",
+        why="Other consumers and the cluster were not changed after that.",
         remedy=Remedy(
             "Find the cause, then run the same command again:",
             host.secret.pods.kubectl("describe {}", workload),

@@ -33,10 +33,10 @@ async def until_it_works(
             raise HostFailed(
                 consumer.title,
                 f"{consumer.title} does not work after it was reloaded.",
-                why=f"{why}\nOther programs and the cluster were not changed after that.",
-                remedy="Read the log of the program, and correct the cause. Then run the same command again. It checks this "
+                why=f"{why}\nOther consumers and the cluster were not changed after that.",
+                remedy="Read the log of the consumer, and correct the cause. Then run the same command again. It checks this "
                 "program first. If it does work, set a `check` of your own for it.\n"
-                "To change the cluster before the program works, remove the program from `consumers` in the "
+                "To change the cluster before the consumer works, remove it from `consumers` in the "
                 "cluster file." + (RESUME if consumer.pauses else ""),
             )
         yield f"{consumer.title}: {why.splitlines()[-1].removeprefix('> ')}"

@@ -284,7 +284,7 @@ class ClusterLock:
         if taken >= self.majority:
             return
         raise Refused(
-            "The lock could not be taken on a majority of the hosts.",
+            "The lock could not be taken on a quorum of the hosts.",
             why=f"This command could lock only {taken} of {len(self.names)} hosts. Could not reach the hosts of: "
             f"{', '.join(missing)}.",
             remedy="Start those hosts, then run this again." + self._way_without(missing),

@@ -41,7 +41,7 @@ async def v2_data_of(
     raise ClusterFailed(
         f"Could not check whether {name} has data of the v2 API. etcd 3.6 would not start with it.",
         why=why,
-        remedy="Install all programs of the release that runs there (etcd, etcdctl, etcdutl), then run this again.",
+        remedy="Install all binaries of the release that runs there (etcd, etcdctl, etcdutl), then run this again.",
     )
 
 

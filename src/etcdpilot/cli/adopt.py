@@ -24,7 +24,7 @@ import click
     "--ca-key",
     default="",
     metavar="FILE",
-    help="Key of the cluster's certificate authority, if it is on this machine.",
+    help="Key of the cluster's CA, if it is on this machine.",
 )
 @click.option(
     "--user",

@@ -38,12 +38,12 @@ from etcdpilot.workflows.selected import SelectedCluster
     "consumer",
     type=click.Choice(["kube-apiserver", "flannel", "patroni", "coredns", "apisix", "milvus"]),
     default=None,
-    help="Instead, print the options with which this program uses the cluster.",
+    help="Instead, print the options with which this client uses the cluster.",
 )
 @click.option(
     "--helm",
     is_flag=True,
-    help="With --for apisix or milvus: print values for the Helm chart of that program.",
+    help="With --for apisix or milvus: print values for the Helm chart of that client.",
 )
 @click.option(
     "--kubernetes",

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 BETWEEN = (
     Remedy(
-        "\nAll new members vote. Programs need their client URLs before the old members leave. To print them:",
+        "\nAll new members vote. Clients need their URLs before the old members leave. To print them:",
         Command("env"),
     )
     + "\n"
@@ -90,7 +90,7 @@ KUBEADM = (
     "--ca-key",
     default="",
     metavar="FILE",
-    help="With --from: key of the cluster's certificate authority, if it is on this machine.",
+    help="With --from: key of the cluster's CA, if it is on this machine.",
 )
 @shared(FILE, CHANGES)
 def migrate(
@@ -109,8 +109,8 @@ def migrate(
     """Move a running cluster to other hosts: etcdpilot migrate --to 10.0.2.10 --to 10.0.2.11 --to
     10.0.2.12
 
-    New members join first. Then etcdpilot switches the programs that the cluster file lists under
-    `consumers` to the new members. If this list is empty, etcdpilot asks whether all programs use
+    New members join first. Then etcdpilot switches the clients that the cluster file lists under
+    `consumers` to the new members. If this list is empty, etcdpilot asks whether all clients use
     the new members. After that, the old members leave, the leader last. After an interruption, run
     the same command again.
 
@@ -153,7 +153,7 @@ def move_in(call: Invocation, asked: PodsAsked, name: str, image: str) -> None:
 
 async def wait_for_clients() -> None:
     say(BETWEEN, err=True)
-    question = "Do all programs use the new members? Then the old ones leave."
+    question = "Do all clients use the new members? Then the old ones leave."
     await wait_for_answer(lambda: confirm(question))
 
 

@@ -40,7 +40,7 @@ class StoreSection(Section):
         "connection string. Default: the provider's environment variables, or else the role of the pod or machine."
     )
     ca_file: LocalPath | None = optional(
-        "CA certificate of the object store. Default: the authorities of the system."
+        "CA certificate of the object store. Default: the CAs of the system."
     )
     secret: ObjectName | None = optional(
         "In Kubernetes: Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3, and perhaps AWS_SESSION_TOKEN "

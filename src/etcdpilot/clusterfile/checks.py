@@ -152,7 +152,7 @@ def check_tls(file: schema.ClusterFile, document: Document, report: Report) -> N
         shorter = "make tls.lifetime.ca longer than tls.lifetime.leaf"
         report.warn(
             ("tls", "lifetime", "leaf"),
-            f"the certificates would be valid longer than their authority; {shorter}",
+            f"the certificates would be valid longer than their CA; {shorter}",
         )
     for key, field in (("leaf", "leaf_lifetime"), ("ca", "authority_lifetime")):
         minutes = document["tls"][field] // 60
@@ -168,7 +168,7 @@ def check_tls(file: schema.ClusterFile, document: Document, report: Report) -> N
             f"{fields.shown(country)} is not a country; write a code of two letters",
         )
     if document["tls"]["authority_name"] == document["tls"]["subject"]["common_name"]:
-        problem = "a certificate with the same name as its authority is rejected by OpenSSL, Python and curl; rename one"
+        problem = "a certificate with the same name as its CA is rejected by OpenSSL, Python and curl; rename one"
         report.error(("tls", "subject", "CN"), problem)
 
 
@@ -192,7 +192,7 @@ def check_keys_shared(file: schema.ClusterFile, document: Document, report: Repo
         or any(key.startswith("peer-cert-allowed") for key in options)
     )
     if tls["single_authority"] and not guarded and len(document["members"]) > 1:
-        problem = "with a single authority, every client certificate is accepted on the peer ports"
+        problem = "with a single CA, every client certificate is accepted on the peer ports"
         report.warn(
             ("tls", "authorities"),
             f"{problem}; use separate ones, or set the same tls.subject.CN for all members",
@@ -231,7 +231,7 @@ def check_tls_files(file: schema.ClusterFile, document: Document, report: Report
                     f"{files[role]} is already used for {schema.hyphened(other)}; choose another file name",
                 )
             elif not single and not (document["tls"]["given"] or document["tls"]["installed"]):
-                problem = f"shares {files[role]} with {schema.hyphened(other)}, but two authorities cannot sign one certificate"
+                problem = f"shares {files[role]} with {schema.hyphened(other)}, but two CAs cannot sign one certificate"
                 report.error(path, f"{problem}; set tls.authorities to single, or use two files")
     if (files["server_cert"] == files["peer_cert"]) != (files["server_key"] == files["peer_key"]):
         report.error(

@@ -91,7 +91,7 @@ class ConsumerSection(Section):
         "Its user in etcd, if the cluster file has a section `auth`. Default: a user with its name."
     )
     reload: CommandLine | None = optional(
-        "Command on the hosts that makes the program read new settings and certificates, such as `systemctl reload "
+        "Command on the hosts that makes the consumer read new settings and certificates, such as `systemctl reload "
         "billing`. Default: the usual command for this program."
     )
     restart: CommandLine | None = optional(
@@ -99,7 +99,7 @@ class ConsumerSection(Section):
         "endpoints or paths change. Default: a restart of its unit, but none if you set `reload` or `pause: false`."
     )
     check: CommandLine | None = optional(
-        "Command on the hosts that succeeds when the program works. Default: the usual command for this program."
+        "Command on the hosts that succeeds when the consumer works. Default: the usual command for this program."
     )
     pause: bool | None = optional(
         "For Patroni: pause its automatic failover while members of etcd restart, or Patroni does. Default: true."

@@ -178,7 +178,7 @@ class PodsSection(Section):
         NOBODY,
     )
     cluster_domain: Host | None = optional(
-        "DNS domain of Kubernetes, for the names in certificates.", "cluster.local"
+        "DNS domain of Kubernetes, for the SANs of certificates.", "cluster.local"
     )
     resource: ObjectName | None = optional(
         "Only in the file that etcdpilot makes from an EtcdCluster: its UID and generation."

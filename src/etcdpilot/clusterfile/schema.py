@@ -179,7 +179,7 @@ class DiscoverySection(Section):
     )
     cacert: LocalPath | None = optional(
         "CA certificate of the discovery service, or of the etcd in `endpoints`. Only etcdpilot uses it. Default: the "
-        "authorities of the system."
+        "CAs of the system."
     )
     cert: LocalPath | None = optional(
         "Client certificate for `endpoints`. It is not copied to the hosts, because the members are registered from "
@@ -209,7 +209,7 @@ class BootstrapSection(Section):
 class LifetimeSection(Section):
     """How long new certificates are valid."""
 
-    ca: Duration | None = optional("Of the authorities.", "10y")
+    ca: Duration | None = optional("Of the CAs.", "10y")
     leaf: Duration | None = optional("Of all other certificates. They are renewed in time.", "1y")
 
 
@@ -235,11 +235,10 @@ class TlsFilesSection(Section):
     peer_cert: CertificateFile | None = optional("Peer certificate.", "peer.crt")
     peer_key: CertificateFile | None = optional("Its key.", "peer.key")
     client_ca: CertificateFile | None = optional(
-        "Authority of servers and clients. Default: client-ca.crt, or ca.crt with a single "
-        "authority."
+        "CA of servers and clients. Default: client-ca.crt, or ca.crt with a single authority."
     )
     peer_ca: CertificateFile | None = optional(
-        "Authority of peers. Default: peer-ca.crt, or ca.crt with a single authority."
+        "CA of peers. Default: peer-ca.crt, or ca.crt with a single CA."
     )
 
 
@@ -251,10 +250,8 @@ class GivenSection(Section):
     server_key: GivenPath = Field(description="Its key.")
     peer_cert: GivenPath | None = optional("Peer certificate. Default: `server-cert`.")
     peer_key: GivenPath | None = optional("Its key.")
-    client_ca: LocalPath = Field(
-        description="Authorities for the certificates of servers and clients."
-    )
-    peer_ca: LocalPath | None = optional("Authorities for peer certificates. Default: `client-ca`.")
+    client_ca: LocalPath = Field(description="CAs for the certificates of servers and clients.")
+    peer_ca: LocalPath | None = optional("CAs for peer certificates. Default: `client-ca`.")
     operator_cert: LocalPath = Field(
         description="Client certificate for etcdpilot itself, preferably with the common name root."
     )
@@ -301,7 +298,7 @@ class TlsSection(Section):
         "is built nevertheless.",
         False,
     )
-    authority_name: SubjectPart | None = optional("Common name of the authority. Default: NAME-ca.")
+    authority_name: SubjectPart | None = optional("Common name of the CA. Default: NAME-ca.")
     key: KeyWord | None = optional("Type of the members' keys.", "ecdsa-p256")
     authority_key: KeyWord | None = optional("Type of the CA keys. Default: as `key`.")
     lifetime: LifetimeSection | None = None
@@ -436,7 +433,7 @@ class AccessSection(Section):
         min_length=1, description="Client URLs of the members."
     )
     cacert: LocalPath | None = optional(
-        "CA certificate of the servers. Default: the authorities of the system."
+        "CA certificate of the servers. Default: the CAs of the system."
     )
     cert: LocalPath | None = optional("Client certificate.")
     key: LocalPath | None = optional("Key of `cert`.")
@@ -450,12 +447,12 @@ class AdoptedSection(Section):
 
     cluster_id: MemberId = Field(description="Its cluster ID, in hex.")
     ca_key: RemotePath | None = optional(
-        "Key of its certificate authority, on the hosts. The first command that uses the cluster file copies the key to "
+        "Key of its CA, on the hosts. The first command that uses the cluster file copies the key to "
         "the state directory."
     )
     ca_key_file: LocalPath | None = optional("The same key, if it is a file on this machine.")
     ca_key_lost: Flag | None = optional(
-        "Nobody has that key, so `pki rescue --new-ca` must create a new authority."
+        "Nobody has that key, so `pki rescue --new-ca` must create a new CA."
     )
     member_ids: dict[Name, MemberId] | None = optional(
         "The IDs of its voters, by name. They are needed if no member answers before the first change."
@@ -485,6 +482,6 @@ class ClusterFile(Section):
     upkeep: UpkeepSection | None = None
     adopted: AdoptedSection | None = None
     consumers: list[ConsumerSection] | None = Field(
-        None, description="Programs that use the cluster. `apply` keeps them up to date."
+        None, description="Clients that use the cluster. `apply` keeps them up to date."
     )
     auth: AuthSection | None = None

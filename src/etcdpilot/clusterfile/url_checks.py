@@ -29,7 +29,7 @@ def check_urls(document: Document, path: Path, member: Document, report: Report)
     ):
         report.warn(
             ("tls", "mode"),
-            "every program that can reach these members can read and write all data; use mutual to require certificates",
+            "every client that can reach these members can read and write all data; use mutual to require certificates",
         )
     loopback = {MemberUrl.parse(url).is_loopback for url in member["advertise_client_urls"]}
     peers_are_local = all(MemberUrl.parse(url).is_loopback for url in member["advertise_peer_urls"])

@@ -22,8 +22,8 @@ from etcdpilot.state.directory import StateFolder
 
 # Asked before the next phase begins.
 CLIENTS_READY = {
-    RotationPhase.TRUSTING: "Do all programs have the new `ca.crt`?",
-    RotationPhase.ISSUING: "Do all programs use their new certificates?",
+    RotationPhase.TRUSTING: "Do all clients have the new `ca.crt`?",
+    RotationPhase.ISSUING: "Do all clients use their new certificates?",
 }
 
 
@@ -54,7 +54,7 @@ def report_text(report: CertificateReport) -> str:
         lines += [line for finding in row.findings for line in finding_lines(finding)]
     if report.rotation is not None:
         lines.append(
-            f"{mark(False)} The replacement of the authorities is not finished. It began at {report.rotation.began}.\n"
+            f"{mark(False)} The replacement of the CAs is not finished. It began at {report.rotation.began}.\n"
             f"{shown(next_phase(report.rotation.phase))}"
         )
     if rules := sorted({finding.rule for row in report.rows for finding in row.findings}):
@@ -67,9 +67,9 @@ def report_text(report: CertificateReport) -> str:
 def next_phase(phase: RotationPhase) -> Remedy:
     match phase:
         case RotationPhase.TRUSTING:
-            return "  Once your programs have the new ca.crt:\n      " + Command("pki rotate-ca")
+            return "  Once your clients have the new ca.crt:\n      " + Command("pki rotate-ca")
         case RotationPhase.ISSUING:
-            return "  Once your programs have new certificates:\n      " + Command("pki rotate-ca")
+            return "  Once your clients have new certificates:\n      " + Command("pki rotate-ca")
         case RotationPhase.RESCUING:
             return "  To finish it:\n      " + Command("pki rescue")
         case _:

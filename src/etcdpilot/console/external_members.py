@@ -58,7 +58,7 @@ def row_of(status: Status, name: str) -> MemberRow | None:
 
 def client_urls(status: Status) -> str:
     urls = ",".join(url for row in status.members for url in row.client_urls)
-    return f"Programs that use this cluster need its client URLs:\n    {urls}"
+    return f"Clients that use this cluster need its client URLs:\n    {urls}"
 
 
 def next_step(name: str, status: Status, steps: int) -> str:

@@ -57,7 +57,7 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
         ),
         "backup schedule": Remedy("Take the backups from this machine:", Command("backup schedule"))
         if has_file
-        else Remedy("Let cron or a timer run this:", Command("backup save --to URL")),
+        else Remedy("Let cron or a timer run this:", Command("backup save --store URL")),
         "backup": Remedy("Take a backup from here:", save),
         "ctl": Remedy("To set the variables for etcdctl:", Command("env")),
     }

@@ -195,7 +195,7 @@ def first_commands(wanted: ClusterSpec) -> str:
         as_called(Command("kv put hello world")): "write a key",
         as_called(Command("doctor")): "check the cluster",
         shell: "set up this shell for etcdctl",
-        client: "certificate for your own program",
+        client: "certificate for your own client",
     }
     if wanted.abilities.is_created_by_up:
         lines[as_called(Command("down"))] = "stop it; the data stays"
@@ -231,10 +231,10 @@ def built_text(wanted: ClusterSpec, state: Path | str) -> str:
 
 
 CLIENTS_NEED_URLS = Remedy(
-    "\nGive the new client URLs to the programs that use this cluster. To print them:",
+    "\nGive the new client URLs to the clients that use this cluster. To print them:",
     Command("env"),
-    Command("env --for kube-apiserver", remark="(or another program)"),
-    "etcdpilot can also update these programs: list them under `consumers` in the cluster file.",
+    Command("env --for kube-apiserver", remark="(or another client)"),
+    "etcdpilot can also update these clients: list them under `consumers` in the cluster file.",
 )
 
 

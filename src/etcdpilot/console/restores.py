@@ -86,10 +86,10 @@ def backup_text(name: str, manifest: Manifest, now: datetime) -> str:
 def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     """What to do with the programs that use the cluster."""
     programs = restore.source.programs.after_restore if restore is not None else ()
-    others = "Restart programs that watch keys, so that they read them again."
+    others = "Restart clients that watch keys, so that they read them again."
     if restore is not None and restore.bump:
         others = (
-            f"The revision was raised to {restore.first_revision}, so that programs that watch keys notice the restore. "
+            f"The revision was raised to {restore.first_revision}, so that clients that watch keys notice the restore. "
             "Restart those that do not notice it."
         )
     lines = ["", f"{wanted.name} is restored and verified."]

@@ -170,7 +170,7 @@ def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
         Severity.CRITICAL,
         name,
         f"The member is down, and its data is {what}.",
-        "If it started like this, it could help elect a leader that lacks confirmed writes, and they would be lost.",
+        "If it started like this, it could help elect a leader that lacks acknowledged writes, and they would be lost.",
         "Do not start it. Replace it; it copies the data from the others: "
         + Command("member replace {}", name)
         if quorum.holds

@@ -173,7 +173,7 @@ def changed_program(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "HOST-011",
                 Severity.WARNING,
                 name,
-                f"The program of etcd could not be recognised: {host.binary.why}.",
+                f"The etcd binary could not be recognised: {host.binary.why}.",
                 "It may not start, or not be the release that was installed.",
                 "Install it again: " + Command("apply"),
             )

@@ -160,7 +160,7 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
         )
     answering = tuple(x.name for x in evidence.members if x.name in leaderless and has_served(x))
     keep = (
-        f"Do not restart {listed(answering)}: without a majority, a restarted member does not even give a backup."
+        f"Do not restart {listed(answering)}: without quorum, a restarted member cannot serve a snapshot."
         if answering
         else ""
     )

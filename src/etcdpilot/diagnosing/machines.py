@@ -74,9 +74,9 @@ def slow_disk(host: HostCheck, load: Load) -> Iterator[Finding]:
             "DISK-002",
             Severity.ERROR if slowest > VERY_SLOW_SYNC else Severity.WARNING,
             host.name,
-            f"The disk is slow: 1 of 100 synced writes takes longer than {milliseconds(slowest)}; "
+            f"The disk is slow: fsync p99 is above {milliseconds(slowest)}; "
             f"etcd needs {milliseconds(wanted)} or less for a {load.value} load.",
-            "Every write of the cluster waits for a majority of the disks. If the disks stall, the members elect a new leader.",
+            "Every write of the cluster waits for the disks of a quorum. If the disks stall, the members elect a new leader.",
             "Give etcd an SSD of its own. On a virtual machine, check the storage of the hypervisor, and the limits "
             "that it sets.",
         )
@@ -192,7 +192,7 @@ def slow_links(links: tuple[Link, ...]) -> Iterator[Finding]:
             Severity.WARNING,
             "cluster",
             f"A round trip from {worst.source} to {worst.target} takes {took}.",
-            "Each write needs a round trip to a majority. Delayed heartbeats cause elections.",
+            "Each write needs a round trip to a quorum. Delayed heartbeats cause elections.",
             "Put the members closer together. Otherwise set `heartbeat-interval` to the round trip time and "
             "`election-timeout` to ten times that, the same on all members.",
         )

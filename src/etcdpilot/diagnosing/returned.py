@@ -23,7 +23,7 @@ def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
     names = tuple(each.name for each in evidence.returned)
     ids = ", ".join(sorted({each.cluster_id for each in evidence.returned}))
     accepts_writes = any(each.has_leader for each in evidence.returned)
-    why = "If a majority of the old members runs, it accepts writes that this cluster never gets."
+    why = "If a quorum of the old members runs, it accepts writes that this cluster never gets."
     if accepts_writes:
         why = "The old cluster has a quorum. It accepts writes that this cluster never gets."
     yield Finding(

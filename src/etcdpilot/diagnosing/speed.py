@@ -94,7 +94,7 @@ def slow_leader(evidence: ClusterEvidence) -> Iterator[Finding]:
             "CLU-013",
             Severity.WARNING,
             leader,
-            f"The leader has a much slower disk than {best}: 1 of 100 writes to its log takes longer than "
+            f"The leader has a much slower disk than {best}: its WAL fsync p99 is above "
             f"{milliseconds(syncs[leader])}, and on {best} at most {milliseconds(measured[best].at_most(ONE_IN_A_HUNDRED))}.",
             "The leader's disk decides how fast the cluster writes.",
             f"Let {best} lead: " + Command("member move-leader {}", best),
@@ -130,7 +130,7 @@ def slow_network(evidence: ClusterEvidence) -> Iterator[Finding]:
         Severity.WARNING,
         CLUSTER,
         f"Messages between members take long. 1 of 10 round trips takes longer than: {pairs}.",
-        "Each write needs a round trip to a majority. Delayed heartbeats cause elections.",
+        "Each write needs a round trip to a quorum. Delayed heartbeats cause elections.",
         "Put the members closer together. Otherwise set `heartbeat-interval` to the round trip time and "
         "`election-timeout` to ten times that, the same on all members.",
     )
@@ -162,7 +162,7 @@ def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
         Severity.WARNING,
         CLUSTER,
         f"The leader changed {found[name].leader_changes - 1} times in {time}, as {name} counted.",
-        "During an election, etcd accepts no writes. Programs such as Patroni may fail over.",
+        "During an election, etcd accepts no writes. Clients such as Patroni may fail over.",
         "Restarts, failures and planned moves of the leader count too. If they do not explain it, look for slow disks, "
         "a slow network, and machines without enough processor time.",
     )
@@ -180,7 +180,7 @@ def pending_proposals(evidence: ClusterEvidence) -> Iterator[Finding]:
             "CLU-020",
             Severity.WARNING,
             listed(tuple(waiting)),
-            f"Writes wait to be confirmed: {numbers}.",
+            f"Writes wait to be committed: {numbers}.",
             "The cluster gets more writes than its disks and its network can handle.",
             "Find the client that writes so much, or give the members faster disks.",
         )

@@ -175,7 +175,7 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
         sentence = ", and ".join(f"its TLS file {path} {what}" for path, what in seen.bad_files)
     elif crash.fault is StartFault.RELEASE and member.data.version and member.log.version:
         sentence += (
-            f" (the data is of etcd {member.data.version}, the program is {member.log.version})"
+            f" (the data is of etcd {member.data.version}, the binary is {member.log.version})"
         )
     elif crash.fault is StartFault.MEMBER_LIST and member.is_supported and not member.entry:
         return replace(crash, fault=StartFault.NOT_ADDED, sentence=not_added(member))

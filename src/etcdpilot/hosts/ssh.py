@@ -202,7 +202,7 @@ class SshHost:
 
     async def require_of_root(self, *files: str) -> None:
         await self.shell.run(
-            "checking who can change the programs that root runs", REQUIRE, *files, changes=False
+            "checking who can change the binaries that root runs", REQUIRE, *files, changes=False
         )
 
     async def point_to(self, programs: str, links: str) -> None:

@@ -141,7 +141,7 @@ async def unlisted_consumer_rows(
     ]
     if not wanted.issues_certificates:
         return rows
-    remedy = "List its program under `consumers` in the cluster file, and renew it: " + APPLY
+    remedy = "List its client under `consumers` in the cluster file, and renew it: " + APPLY
     return [with_remedy(row, remedy) for row in rows]
 
 
@@ -278,7 +278,7 @@ def client_findings(
     left = (ends - inputs.now).days
     rotation = inputs.recorded.rotation
     if signer is None:
-        what = "was signed by an authority that members no longer trust"
+        what = "was signed by a CA that members no longer trust"
         yield Finding(
             "TLS-010",
             Severity.WARNING,
@@ -293,7 +293,7 @@ def client_findings(
         and signer not in inputs.recorded.authorities
     ):
         what, why = (
-            "was signed by the old authority",
+            "was signed by the old CA",
             "Members will reject it after the next phase of the rotation.",
         )
         yield Finding("TLS-010", Severity.WARNING, where, what, why, remedy)

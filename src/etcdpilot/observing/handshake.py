@@ -99,7 +99,7 @@ def verifying_context(target: HandshakeTarget) -> ssl.SSLContext:
         context.load_verify_locations(cadata=pem.certificates(target.trusted).decode())
     except (ssl.SSLError, ValueError) as error:
         raise SpecError(
-            "The file of trusted authorities does not contain certificates in PEM.", why=str(error)
+            "The file of trusted CAs does not contain certificates in PEM.", why=str(error)
         ) from error
     _load_identity(context, target.identity)
     return context

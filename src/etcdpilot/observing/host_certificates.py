@@ -248,7 +248,7 @@ def bundle_rows(
                 Severity.ERROR,
                 f"{place} {path}",
                 f"does not contain {kept.name}",
-                "After its next restart, the member rejects certificates of this authority.",
+                "After its next restart, the member rejects certificates of this CA.",
                 "Write it: " + Command("apply"),
             )
             yield CertificateRow(place, path, kept.name, used_by, None, findings=(finding,))
@@ -259,9 +259,9 @@ def unknown_authority(place: str, path: str, facts: CertificateFacts) -> Finding
         "TLS-010",
         Severity.WARNING,
         f"{place} {path}",
-        f"contains an authority that does not belong to this cluster: {facts.common_name}",
-        "The member accepts every certificate that this authority signs.",
-        "Remove this authority from the file: " + Command("apply"),
+        f"contains a CA that does not belong to this cluster: {facts.common_name}",
+        "The member accepts every certificate that this CA signs.",
+        "Remove this CA from the file: " + Command("apply"),
     )
 
 

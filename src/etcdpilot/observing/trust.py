@@ -71,7 +71,7 @@ def breaks_of(
                 "TLS-010",
                 Severity.ERROR,
                 f"{whose} certificates",
-                f"would be rejected by some members: {leaf} was not signed by an authority in {bundle}",
+                f"would be rejected by some members: {leaf} was not signed by a CA in {bundle}",
                 "While members are restarted one by one, some have the old files and some the new.",
                 stops=True,
             )

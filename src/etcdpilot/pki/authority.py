@@ -165,9 +165,9 @@ def sign(
     not_after = min(now + spec.lifetime, authority.not_after)
     if not_after <= now:
         raise SpecError(
-            "The authority has expired.",
+            "The CA has expired.",
             why=f"It expired on {authority.not_after:%Y-%m-%d %H:%M} UTC, and certificates that it signs now are rejected.",
-            remedy="Create a new authority, or renew this one.",
+            remedy="Create a new CA, or renew this one.",
         )
     key = _signable(public_key)
     builder = (

@@ -257,9 +257,9 @@ def trust(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Ite
             "TLS-010",
             Severity.ERROR,
             use.where,
-            "was not signed by a trusted authority",
-            f"Its issuer is {name_text(leaf.issuer)}. No trusted authority has both this name and the right key.",
-            "Trust the issuer, or have a trusted authority issue the certificate.",
+            "was not signed by a trusted CA",
+            f"Its issuer is {name_text(leaf.issuer)}. No trusted CA has both this name and the right key.",
+            "Trust the issuer, or have a trusted CA issue the certificate.",
             stops=True,
         )
     for signed, issuer in zip(use.chain, use.chain[1:], strict=False):
@@ -286,7 +286,7 @@ def _link(
             "TLS-001",
             Severity.CRITICAL,
             use.where,
-            "has an expired authority",
+            "has an expired CA",
             why,
             replace_authority(use.issuer, expired=True),
             stops=True,
@@ -296,8 +296,8 @@ def _link(
             "TLS-015",
             Severity.WARNING,
             use.where,
-            f"is valid until {_date(signed.not_after)}, but its authority only until {_date(issuer.not_after)}",
-            "It is rejected when its authority has expired.",
+            f"is valid until {_date(signed.not_after)}, but its CA only until {_date(issuer.not_after)}",
+            "It is rejected when its CA has expired.",
             replace_authority(use.issuer, expired=False),
         )
 
@@ -313,12 +313,12 @@ def subject(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> I
         "TLS-014",
         Severity.INFO if told_apart else Severity.WARNING,
         use.where,
-        f"has the same subject as its authority: {name_text(leaf.subject)}",
+        f"has the same subject as its CA: {name_text(leaf.subject)}",
         "Only its key identifiers distinguish it from a self-signed certificate."
         if told_apart
         else "OpenSSL, curl, Python and gRPC (except in Go) take it for a self-signed certificate and "
         "reject it. Go, and so etcd, accepts it.",
-        "Give the authority or the certificate another common name, and issue it again.",
+        "Give the CA or the certificate another common name, and issue it again.",
         # Our own gRPC library uses BoringSSL, which rejects it as OpenSSL does.
         stops=use.purpose is Purpose.SERVER and not told_apart,
     )

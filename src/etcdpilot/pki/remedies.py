@@ -49,11 +49,11 @@ def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice:
         return "Renew it with the same key, and restart the members: " + RESCUE
     if issuer in (IssuedBy.USER, IssuedBy.REQUEST, IssuedBy.OTHER, IssuedBy.KUBEADM):
         return (
-            "Create a new authority. First let all members and clients trust both, then issue all certificates from the "
+            "Create a new CA. First let all members and clients trust both, then issue all certificates from the "
             "new one."
         )
     if expired:
-        what = "Create a new authority, which issues all certificates again"
+        what = "Create a new CA, which issues all certificates again"
         return issue_again(issuer, what, Command("pki rescue --new-ca"))
-    what = "Replace the authority"
+    what = "Replace the CA"
     return issue_again(issuer, what, Command("pki rotate-ca"))

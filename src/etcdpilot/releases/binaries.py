@@ -63,7 +63,7 @@ def checked_directory(directory: Path, version: Version, architecture: str) -> P
             f"{directory} does not contain etcd and etcdctl.",
             remedy="Name a directory with etcd, etcdctl and (from 3.5 on) etcdutl as etcd.source.directory.",
         )
-    require_trusted(directory, "The directory of programs", there=True)
+    require_trusted(directory, "The directory of binaries", there=True)
     require_trusted_programs(directory)
     try:
         return require_release(directory, version)

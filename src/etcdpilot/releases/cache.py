@@ -24,7 +24,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.reports.progress import DownloadProgress, report
 from etcdpilot.releases.local_binaries import BINARIES, HERE, PROGRAMS, cache_root, version_of
 
-WHAT = "The cache of programs"
+WHAT = "The cache of binaries"
 IN_THIS_PROCESS = threading.Lock()
 
 

@@ -62,7 +62,7 @@ def named(path: str) -> LocalBinary:
     if binary.name != "etcd":
         raise SpecError(
             f"{binary} must have the name etcd.",
-            why="Members start the program `etcd` of a directory.",
+            why="Members start the binary `etcd` of a directory.",
             remedy="Copy it into a directory of its own, and pass that one:\n"
             f"    install -D {shlex.quote(str(binary))} DIR/etcd",
         )

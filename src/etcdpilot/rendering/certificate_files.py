@@ -72,7 +72,7 @@ def leaf_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, ...]:
     if files.server_cert == files.peer_cert:
         if peer_authority(spec) != client_authority(spec):
             raise ValueError(
-                "the server's and the peer's certificate are the same file, but this cluster has two authorities; set "
+                "the server's and the peer's certificate are the same file, but this cluster has two CAs; set "
                 "tls.authorities to single, or give each certificate its own file"
             )
         return pair(

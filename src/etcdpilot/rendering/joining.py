@@ -41,7 +41,7 @@ def start_instructions(new: Newcomer) -> Iterator[str]:
     files = list(certificates(new))
     if files:
         yield ""
-        yield "It needs certificates from the same authorities as the other members:"
+        yield "It needs certificates from the same CAs as the other members:"
         yield from files
 
 

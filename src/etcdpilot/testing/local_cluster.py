@@ -315,7 +315,7 @@ class LocalCluster:
                     await asyncio.sleep(0.02 if silent else 0)
         except TimeoutError:
             raise TimeoutError(
-                f"{', '.join(silent)} did not answer within {READY_SECONDS:.0f} s. Without a majority "
+                f"{', '.join(silent)} did not answer within {READY_SECONDS:.0f} s. Without quorum "
                 "no member answers: restart several at once, as in restart(*cluster.members)."
             ) from None
         finally:

@@ -48,7 +48,7 @@ def require_requested(wanted: ClusterSpec) -> GivenFiles:
         raise SpecError(
             f"etcdpilot does not create certificate requests for {wanted.name}.",
             why="The tls section of the cluster file does not contain `certificates: requested`.",
-            remedy="If an outside authority signs the certificates, add it:\n    tls: {certificates: requested}",
+            remedy="If an outside CA signs the certificates, add it:\n    tls: {certificates: requested}",
         )
     return given
 
@@ -317,7 +317,7 @@ def handed_in(
     trusted = authorities[role]
     if trusted is None:
         raise SpecError(
-            "The authority that signed these certificates is unknown.",
+            "The CA that signed these certificates is unknown.",
             remedy="Pass its certificate: --ca CA.crt",
         )
     anchors = load_certificates(trusted)
@@ -355,12 +355,12 @@ def judged(
     wrong = [finding for finding in found if finding.stops]
     if wrong:
         remedy = Remedy(
-            "Have the requests signed again. The authority must not change anything in them. To see them:",
+            "Have the requests signed again. The CA must not change anything in them. To see them:",
             Command("pki request"),
         )
         if all(each.rule == "TLS-010" for each in wrong):
             remedy = Remedy(
-                "If an intermediate authority signed them, import its certificate too. If another authority "
+                "If an intermediate CA signed them, import its certificate too. If another CA "
                 "signed them, name it:",
                 Command("pki import --ca CA.crt FILES…"),
             )

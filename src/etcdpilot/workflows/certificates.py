@@ -174,7 +174,7 @@ def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClien
 
 def with_new_certificates(clients: Sequence[IssuedClient]) -> list[str]:
     return [
-        "New certificates were written into these directories. If a program runs on another machine, copy its files there:",
+        "New certificates were written into these directories. If a client runs on another machine, copy its files there:",
         *(f"    {client.name}: {client.directory}" for client in clients),
     ]
 

@@ -272,7 +272,7 @@ def test_requests_are_signed_elsewhere_and_wrong_answers_are_not_taken_in(
     signed = {path.stem: str(outside.sign(path)) for path in requests}
     ca, between = ("--ca", "pki/root.crt"), "pki/intermediate.crt"
     ended = cluster.run("pki", "import", *ca, *signed.values(), code=2)
-    assert "was not signed by a trusted authority" in ended.err and "intermediate" in ended.err
+    assert "was not signed by a trusted CA" in ended.err and "intermediate" in ended.err
     wrong = outside.sign(cluster.path / "csr" / "b-server.csr", ("10.9.9.9",))
     ended = cluster.run(
         "pki", "import", *ca, between, *(signed | {"b-server": str(wrong)}).values(), code=2
@@ -449,7 +449,7 @@ def test_an_external_ca_can_be_replaced_by_another(cluster: Corporate, newest: E
     outside.write_key()
     cluster.run("apply", "--yes")
     assert (
-        "names the authority that is already in use"
+        "names the CA that is already in use"
         in cluster.run("pki", "rotate-ca", "--yes", code=3).err
     )
     other = OutsideCa.make(cluster.path / "other")
@@ -457,7 +457,7 @@ def test_an_external_ca_can_be_replaced_by_another(cluster: Corporate, newest: E
     cluster.edit(
         "pki/chain.crt, key: pki/intermediate.key", "other/chain.crt, key: other/intermediate.key"
     )
-    assert "names another authority" in cluster.run("plan").out
+    assert "names another CA" in cluster.run("plan").out
     cluster.run("pki", "rotate-ca", "--yes", env={"ETCDPILOT_CA_PASSPHRASE": "open sesame"})
     assert cluster.is_healthy() and cluster.has_nothing_to_do()
     shown, anchor = cluster.tls("a", "server.crt").read_bytes(), other.folder / "intermediate.crt"

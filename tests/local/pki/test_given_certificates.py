@@ -161,15 +161,15 @@ FATAL: dict[str, tuple[Mistake, str]] = {
     "no key": (without_key, "b.key, is missing"),
     "another key": (of_another_key, "does not belong to its key"),
     "a damaged key": (with_a_damaged_key, "is not a private key in PEM"),
-    "another authority": (
+    "another CA": (
         of_another_authority,
-        "was not signed by a trusted authority",
+        "was not signed by a trusted CA",
     ),
     "without its chain": (without_its_chain, "Its issuer is O=Example Corp, CN=Example Servers"),
-    "an authority that ended": (signed_by_an_authority_that_ended, "The authority in"),
-    "its authority's subject": (
+    "a CA that ended": (signed_by_an_authority_that_ended, "The CA in"),
+    "its CA's subject": (
         with_its_authoritys_subject,
-        "has the same subject as its authority",
+        "has the same subject as its CA",
     ),
     "no certificate": (lambda ca: (ca.folder / "b.crt").unlink(), "b.crt, is missing"),
     "no PEM": (lambda ca: (ca.folder / "b.crt").write_text("to be done"), "b.crt, cannot be used"),
@@ -177,8 +177,8 @@ FATAL: dict[str, tuple[Mistake, str]] = {
         lambda ca: ca.pair("user", extended_usages=("server auth",)),
         "The client certificate of etcdpilot, ",
     ),
-    "no authority": (lambda ca: (ca.folder / "root.crt").unlink(), "The authority in"),
-    "a leaf as authority": (
+    "no CA": (lambda ca: (ca.folder / "root.crt").unlink(), "The CA in"),
+    "a leaf as CA": (
         lambda ca: (ca.folder / "root.crt").write_bytes((ca.folder / "a.crt").read_bytes()),
         "is not a CA certificate",
     ),

@@ -32,7 +32,7 @@ def hosts(call: Invocation, load: str) -> None:
     """Check whether hosts are good enough for etcd.
 
     Measures processors, memory, disks, clocks and the network between all hosts of the cluster
-    file, and compares them with what etcd recommends. Names missing programs and closed ports.
+    file, and compares them with what etcd recommends. Names missing tools and closed ports.
     Takes a few seconds. Exits with 1 if a member could not work there.
     """
     from etcdpilot.model.reports.hardware import Load

@@ -38,7 +38,7 @@ PARTS = ("C", "ST", "L", "O", "OU")
 @click.option(
     "--without-user",
     is_flag=True,
-    help="Leave out the common name. Programs that use etcd's HTTP API and log in with a password need this.",
+    help="Leave out the common name. Clients that use etcd's HTTP API and log in with a password need this.",
 )
 @click.option(
     "--out",
@@ -79,8 +79,8 @@ def client(
     days: int | None,
     force: bool,
 ) -> None:
-    """Issue a client certificate for a program: NAME.crt, NAME.key, and ca.crt, which the program
-    must trust.
+    """Issue a client certificate for an application: NAME.crt, NAME.key, and ca.crt, which it must
+    trust.
 
     Run the command again to renew the files. Files that are replaced keep their owner and mode.
     """
@@ -127,7 +127,7 @@ def as_text(issued: IssuedClient, options: ClientOptions, wanted: ClusterSpec) -
     access = []
     if wanted.auth is None:
         access = [
-            "The program can read and write all keys, unless you list users under `auth` in the cluster file."
+            "The client can read and write all keys, unless you list users under `auth` in the cluster file."
         ]
     return "\n".join(
         [

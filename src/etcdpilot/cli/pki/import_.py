@@ -36,17 +36,17 @@ PATH = click.Path(path_type=Path)
 @click.option(
     "--ca",
     type=PATH,
-    help="Certificate of the authority that signed the certificates. This can be an intermediate authority.",
+    help="Certificate of the CA that signed the certificates. This can be an intermediate CA.",
 )
 @click.option(
     "--peer-ca",
     type=PATH,
-    help="The same for peer certificates, if another authority signed them.",
+    help="The same for peer certificates, if another CA signed them.",
 )
 def import_(
     call: Invocation, files: tuple[Path, ...], ca: Path | None, peer_ca: Path | None
 ) -> None:
-    """Import certificates that an authority outside etcdpilot signed. If one of them has a problem,
+    """Import certificates that a CA outside etcdpilot signed. If one of them has a problem,
     all of them are rejected.
 
     FILE contains one or more certificates, and intermediates if there are any. Each certificate is

@@ -30,8 +30,8 @@ def renew(call: Invocation) -> None:
     do not expire soon. Restarts no member.
 
     `apply` renews certificates by itself once less than a third of their lifetime is left. `pki
-    renew` also renews the certificates of programs in the cluster file, and those that `pki client`
-    wrote to this machine.
+    renew` also renews the certificates of consumers in the cluster file, and those that
+    `pki client` wrote to this machine.
     """
     from etcdpilot.workflows.certificates import renewal
 

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 def request(
     call: Invocation, names: tuple[str, ...], out: Path | None, addresses: tuple[str, ...]
 ) -> None:
-    """Create keys, and certificate requests for an authority outside etcdpilot.
+    """Create keys, and certificate requests for a CA outside etcdpilot.
 
     The keys stay in the state directory. NAME is a member that needs new keys and requests, or
     `operator` for etcdpilot's own client certificate. Without NAME, it requests the certificates

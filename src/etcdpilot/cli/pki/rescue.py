@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 @click.option(
     "--new-ca",
     is_flag=True,
-    help="Create a new authority, because the old one has expired or its key is lost.",
+    help="Create a new CA, because the old one has expired or its key is lost.",
 )
 @shared(YES)
 @click.option(
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 @shared(EVENTS, DIFF)
 def rescue(call: Invocation, new_ca: bool, meant: str | None) -> None:
     """Bring back a cluster whose certificates have expired. Stops all members, writes new
-    certificates and starts the members together. The data is not touched. Then the programs that
+    certificates and starts the members together. The data is not touched. Then the clients that
     the cluster file lists under `consumers` get new certificates.
 
     On the nodes of kubeadm, it lets kubeadm renew them, and waits for the API servers."""
@@ -75,7 +75,7 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
         return
     refused = Refused(
         f"Nothing was changed on {name}.",
-        why="The keys of its authorities are not here, so its state cannot be checked, and a rescue stops every member.",
+        why="The keys of its CAs are not here, so its state cannot be checked, and a rescue stops every member.",
         remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
     )
     confirm_name(
@@ -91,7 +91,7 @@ def rescued_text(chosen: SelectedCluster, *, new_ca: bool) -> Advice:
     if new_ca and chosen.wanted.issues_certificates:
         who = "Every other client" if chosen.wanted.consumers else "Every client"
         lines += [
-            f"{who} must trust the new authority ({chosen.places.file('ca.crt')}) and needs a new certificate:",
+            f"{who} must trust the new CA ({chosen.places.file('ca.crt')}) and needs a new certificate:",
             Command("pki client NAME --out DIR"),
             "Keep a copy of the new CA keys elsewhere:    " + Command("state export FILE"),
         ]

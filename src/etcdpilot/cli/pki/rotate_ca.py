@@ -48,18 +48,18 @@ if TYPE_CHECKING:
 @click.option(
     "--allow-client-lockout",
     is_flag=True,
-    help="Remove the old authority even if a certificate from `pki client` could not be issued again.",
+    help="Remove the old CA even if a certificate from `pki client` could not be issued again.",
 )
 @shared(EVENTS, DIFF)
 def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_lockout: bool) -> None:
-    """Replace the certificate authorities while the cluster keeps working. If the command is
+    """Replace the CAs while the cluster keeps working. If the command is
     interrupted, run it again.
 
     \b
-    trusted   every member trusts the old and the new authority; give clients the new ca.crt
-    issued    every member shows a certificate of the new authority, and the files that `pki client`
-              wrote are replaced; copy them to your programs
-    done      no member trusts the old authority any more
+    trusted   every member trusts the old and the new CA; give clients the new ca.crt
+    issued    every member shows a certificate of the new CA, and the files that `pki client`
+              wrote are replaced; copy them to your clients
+    done      no member trusts the old CA any more
 
     It asks before each phase, so that you can update the clients: it cannot see whether they use
     their new certificates. The last phase is refused if a certificate from `pki client` could not
@@ -82,7 +82,7 @@ def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_loc
     is_whole = phase_of(chosen.state) is None and len(rotation.phases) == len(PHASES)
     if is_whole and call.prints_text and not chosen.wanted.tls.issuer.renews_on_hosts:
         click.echo(
-            "This takes three phases. After the first, your programs need the new ca.crt, and after the second, new "
+            "This takes three phases. After the first, your clients need the new ca.crt, and after the second, new "
             "certificates.\n"
         )
 
@@ -114,29 +114,29 @@ def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
     match progress.phase:
         case RotationPhase.TRUSTING:
             text_lines: list[Advice] = [
-                "Phase 1 of 3 is done: every member trusts the old and the new authority. The old one still signs.",
+                "Phase 1 of 3 is done: every member trusts the old and the new CA. The old one still signs.",
                 f"Every client must also trust both. Give it this file: {progress.ca_file}",
                 *map(trust_line, progress.trust),
                 *RESTART,
-                next_phase("your programs have it", asks=asks),
+                next_phase("your clients have it", asks=asks),
             ]
         case RotationPhase.ISSUING:
             new = [each.client for each in progress.trust if each.client not in behind]
             text_lines = [
-                "Phase 2 of 3 is done: every member shows a certificate of the new authority. The old one is still trusted.",
+                "Phase 2 of 3 is done: every member shows a certificate of the new CA. The old one is still trusted.",
                 *(with_new_certificates(new) if new else []),
-                *(["Issue new certificates for these programs:"] if behind else []),
+                *(["Issue new certificates for these clients:"] if behind else []),
                 *(Remedy(client.renewal) for client in behind),
-                "If other programs use the cluster, issue new certificates for them too:",
+                "If other clients use the cluster, issue new certificates for them too:",
                 Remedy(Command("pki client NAME --out DIR")),
                 *RESTART,
-                next_phase("your programs have new certificates", asks=asks),
+                next_phase("your clients have new certificates", asks=asks),
             ]
         case None:
             text_lines = [
-                "All phases are done: no member trusts the old authorities any more. Their keys are kept in "
+                "All phases are done: no member trusts the old CAs any more. Their keys are kept in "
                 f"{progress.retired}.",
-                f"Where programs have a `ca.crt` with the old authorities, replace it with this one: {progress.ca_file}",
+                f"Where clients have a `ca.crt` with the old CAs, replace it with this one: {progress.ca_file}",
                 *map(trust_line, progress.trust),
                 "Keep a copy of the new CA keys elsewhere:    " + Command("state export FILE"),
             ]

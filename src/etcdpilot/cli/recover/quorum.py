@@ -28,7 +28,7 @@ def quorum(
     keep_revisions: bool,
     meant: str | None,
 ) -> None:
-    """Rebuild the cluster if a majority of its members is lost for good. Compares the data of all
+    """Rebuild the cluster if its quorum is lost for good. Compares the data of all
     remaining members, and uses the newest.
 
     Do not restart running members before this. If members are only stopped, start them with `apply`

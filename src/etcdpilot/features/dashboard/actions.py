@@ -94,7 +94,7 @@ TITLES = {
     "upgrade": ("Upgrade to", "version"),
     "restore": ("Restore", "backup"),
     "renew": ("Renew the certificates", ""),
-    "rotate-ca": ("Replace the authorities, up to and including phase", "phase"),
+    "rotate-ca": ("Replace the CAs, up to and including phase", "phase"),
 }
 
 

@@ -177,10 +177,10 @@ def authority_lifetime(
         Severity.WARNING,
         place if given else Place(place.document, place.start, place.start + 1),
         "ca.expiry",
-        f"gives the authority {years:g} years, but it signs certificates for {longest / 8760:g} years"
+        f"gives the CA {years:g} years, but it signs certificates for {longest / 8760:g} years"
         if given
-        else f"is not set: cfssl then makes an authority for 5 years, which signs certificates for {longest / 8760:g} years",
-        "When the authority ends, all its certificates end.",
+        else f"is not set: cfssl then makes a CA for 5 years, which signs certificates for {longest / 8760:g} years",
+        "When the CA ends, all its certificates end.",
         f'Write "ca": {{"expiry": "{text}"}}, or sign certificates for a shorter time.',
         edits=(edit,),
     )
@@ -198,7 +198,7 @@ def same_subject(authority: Request, leaves: list[Request]) -> Iterator[LintFind
                 Severity.ERROR,
                 place,
                 "CN",
-                f"is {leaf.subject[0]}, and the authority has the same subject as this certificate",
+                f"is {leaf.subject[0]}, and the CA has the same subject as this certificate",
                 "etcd accepts such a certificate. OpenSSL, curl and Python take it for one that signed itself.",
                 f"Write another name, such as {name}.",
                 edits=(Edit(place, f'"{name}"'),),

@@ -78,7 +78,7 @@ def waiting_starts(command: ShellCommand) -> Iterator[LintFinding]:
         Severity.WARNING,
         command.fragment.place(word.start, command.words[-1].end),
         "systemctl start",
-        "waits on the first host until a majority of the members runs",
+        "waits on the first host until a quorum of the members runs",
         "If you start the hosts of a new cluster one after the other, the command on the first host fails after 90 "
         "seconds. With TimeoutStartSec=0 it never ends.",
         "Start all members at the same time, or add --no-block.",

@@ -268,17 +268,17 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
     )
     yield slowest(
         of,
-        "Writing the log",
+        "WAL fsync",
         FSYNC,
         RECOMMENDED_SYNC,
-        "Every write waits for it. 99 of 100 should take less than 10 ms.",
+        "Every write waits for it. p99 should be below 10 ms.",
     )
     yield slowest(
         of,
-        "Commits of the database",
+        "Backend commits",
         COMMIT,
         RECOMMENDED_COMMIT,
-        "99 of 100 should take less than 25 ms.",
+        "p99 should be below 25 ms.",
     )
     if len(cluster.targets) > 1:
         yield slowest(
@@ -305,7 +305,7 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
     )
     yield Panel(
         "Waiting writes",
-        "Writes that a majority has not confirmed yet.",
+        "Proposals that a quorum has not committed yet.",
         "none",
         (("{{member}}", of("etcd_server_proposals_pending")),),
         ((GREEN, None), (RED, MANY_PENDING)),

@@ -278,7 +278,7 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         5 * MINUTE,
         WARNING,
         "Writes wait at {{ $labels.member }}.",
-        "{{ $value }} writes wait to be confirmed. The cluster gets more of them than its disks and its network can "
+        "{{ $value }} writes wait to be committed. The cluster gets more of them than its disks and its network can "
         "handle.",
         cluster.line(Command("top")),
         ("CLU-020",),

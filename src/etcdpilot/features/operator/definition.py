@@ -30,7 +30,7 @@ SECTIONS = {
 }
 LISTS = {
     "member-list": "The members one by one, in place of members.",
-    "consumers": "Programs that use the cluster. Each gets a Secret.",
+    "consumers": "Clients that use the cluster. Each gets a Secret.",
 }
 
 

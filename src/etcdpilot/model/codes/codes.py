@@ -29,8 +29,8 @@ PROMISES: dict[str, Explanation] = {
     ),
     "I2": Explanation(
         "The cluster keeps its quorum",
-        "A change would leave fewer running voters than a majority, or it needs a majority that is not there now.",
-        "Without a majority (2 of 3, 3 of 5) etcd accepts no writes and elects no leader.",
+        "A change would leave fewer running voters than the quorum, or it needs a quorum that is not there now.",
+        "Without quorum (2 of 3, 3 of 5) etcd accepts no writes and elects no leader.",
         "Start the members that are down with "
         + Command("apply")
         + ". If most machines are gone for good, use "
@@ -60,7 +60,7 @@ PROMISES: dict[str, Explanation] = {
         "New members vote only after they have caught up",
         "A member would get a vote while it is not running, or while too many others are down. etcd before 3.4 has no "
         "learners: there, every new member gets its vote before it runs.",
-        "The majority is counted from all voters, including those that do not answer.",
+        "The quorum is counted from all voters, including those that do not answer.",
         "Start the members that are down with "
         + Command("apply")
         + ", or remove the new member from the cluster file. Upgrade etcd to 3.4 before you add a member.",
@@ -78,7 +78,7 @@ PROMISES: dict[str, Explanation] = {
     "I7": Explanation(
         "A member starts only with its own data",
         "The data directory of a member is empty, contains older data than before, or belongs to something else.",
-        "A member that has lost its data can help elect a leader that lacks confirmed writes. These writes would be lost.",
+        "A member that has lost its data can help elect a leader that lacks acknowledged writes. These writes would be lost.",
         "Replace the member; the others keep the data: "
         + Command("member replace NAME")
         + ". If the directory belongs to something else, give the member another one in `paths.data`.",
@@ -114,9 +114,9 @@ PROMISES: dict[str, Explanation] = {
         "Members trust each other at every moment",
         "Some members would refuse the certificates of others, at least while the change is under way.",
         "A member that is refused by the others runs, but does not take part in the cluster.",
-        "Replace a certificate authority in phases: "
+        "Replace a CA in phases: "
         + Command("pki rotate-ca")
-        + ". If the keys of the authorities are lost: "
+        + ". If the keys of the CAs are lost: "
         + Command("pki rescue --new-ca")
         + ".",
     ),
@@ -216,12 +216,12 @@ PROMISES: dict[str, Explanation] = {
         "",
     ),
     "I28": Explanation(
-        "Programs that use the cluster are not locked out",
-        "A program that the cluster file lists under `consumers` cannot be reached, and the certificate authorities "
+        "Clients that use the cluster are not locked out",
+        "A client that the cluster file lists under `consumers` cannot be reached, and the CAs "
         "would be replaced. Or it could not use the cluster after the change: Patroni cannot be restarted, APISIX has no "
-        "name to verify, or a role lacks the program's prefix.",
-        "The program would lose its access, although the cluster works.",
-        "Do what the refusal says, and run the same command again. If the program is no longer used, remove it from "
+        "name to verify, or a role lacks the client's prefix.",
+        "The client would lose its access, although the cluster works.",
+        "Do what the refusal says, and run the same command again. If the consumer is no longer used, remove it from "
         "`consumers`.",
     ),
 }
@@ -241,8 +241,8 @@ FINDINGS: dict[str, Explanation] = {
         "check the clocks of the hosts.",
     ),
     "TLS-002": Explanation(
-        "The certificate authority has expired or expires soon",
-        "The certificate of the authority (CA) ends in less than a year, or has ended.",
+        "The CA has expired or expires soon",
+        "The certificate of the CA ends in less than a year, or has ended.",
         "After that day, no certificate that it signed is accepted, even if the certificate itself is valid for longer.",
         "Replace it in time with "
         + Command("pki rotate-ca")
@@ -266,7 +266,7 @@ FINDINGS: dict[str, Explanation] = {
         "HTTP API under /v3/ fails. Patroni and APISIX use this API.",
         "Issue it again with "
         + Command("apply")
-        + ". With certificates of your own, ask your authority for server and client authentication.",
+        + ". With certificates of your own, ask your CA for server and client authentication.",
     ),
     "TLS-005": Explanation(
         "A peer certificate lacks a key usage",
@@ -275,7 +275,7 @@ FINDINGS: dict[str, Explanation] = {
         "Half of the connections between members fail, but health checks succeed.",
         "Issue it again with "
         + Command("apply")
-        + ". With certificates of your own, ask your authority for both usages.",
+        + ". With certificates of your own, ask your CA for both usages.",
     ),
     "TLS-006": Explanation(
         "A member's own address is missing from its peer certificate",
@@ -296,14 +296,14 @@ FINDINGS: dict[str, Explanation] = {
         "the user that etcd runs as.",
     ),
     "TLS-010": Explanation(
-        "The certificate and the trusted authorities do not match",
-        "The certificate was signed by an authority that the members do not trust, or a member trusts an authority that "
+        "The certificate and the trusted CAs do not match",
+        "The certificate was signed by a CA that the members do not trust, or a member trusts a CA that "
         "does not belong to this cluster.",
-        "A certificate without a trusted authority is refused. With an additional authority, members also accept all "
+        "A certificate without a trusted CA is refused. With an additional CA, members also accept all "
         "certificates that it signs.",
         "Run "
         + Command("apply")
-        + "; it writes the right authorities. Programs of your own get a new certificate with "
+        + "; it writes the right CAs. Clients of your own get a new certificate with "
         + Command("pki client NAME --out DIR")
         + ".",
     ),
@@ -321,21 +321,21 @@ FINDINGS: dict[str, Explanation] = {
         "Issue it again: " + Command("pki renew") + ".",
     ),
     "TLS-014": Explanation(
-        "The certificate has the same subject as its authority",
+        "The certificate has the same subject as its CA",
         "Both have the same name, so the certificate looks as if it had signed itself.",
         "etcd accepts it. OpenSSL, curl, Python and most programs not written in Go refuse it.",
-        "Give the authority or the certificate another common name, and issue it again.",
+        "Give the CA or the certificate another common name, and issue it again.",
     ),
     "TLS-015": Explanation(
-        "The certificate expires later than its authority",
-        "The authority that signed it ends first.",
+        "The certificate expires later than its CA",
+        "The CA that signed it ends first.",
         "From that day on the certificate is refused, although its own date is still ahead.",
-        "Replace the authority before that day: " + Command("pki rotate-ca") + ".",
+        "Replace the CA before that day: " + Command("pki rotate-ca") + ".",
     ),
     "TLS-016": Explanation(
         "A client certificate lacks a key usage",
-        "The certificate of a program does not allow client authentication.",
-        "Members refuse the program.",
+        "The certificate of a client does not allow client authentication.",
+        "Members refuse the client.",
         "Issue it again: " + Command("pki client NAME --out DIR") + ".",
     ),
     "TLS-017": Explanation(

@@ -7,9 +7,9 @@ from etcdpilot.model.codes.explanation import Explanation
 
 CONSUMER_CODES: dict[str, Explanation] = {
     "CONS-001": Explanation(
-        "A program has outdated endpoints",
+        "A consumer has outdated endpoints",
         "The API server of Kubernetes, or Patroni, was given endpoints that are not those of the present members.",
-        "If all members in its list fail, the program stops, although the cluster works.",
+        "If all members in its list fail, the client stops, although the cluster works.",
         "Correct its endpoints. "
         + Command("env --for kube-apiserver")
         + " and `--for patroni` print them.",

@@ -66,7 +66,7 @@ LINT_FINDINGS: dict[str, Explanation] = {
     ),
     "LINT-009": Explanation(
         "Starting the first member waits for the others",
-        "The service is ready only when a majority of the members runs. "
+        "The service is ready only when a quorum of the members runs. "
         + Command.shell("systemctl start")
         + " waits for that.",
         "If members are started one after the other, the first start never ends.",
@@ -85,7 +85,7 @@ LINT_FINDINGS: dict[str, Explanation] = {
         "Let the probe ask `/health?exclude=NOSPACE&serializable=true`.",
     ),
     "LINT-012": Explanation(
-        "The key of the authority leaves its machine",
+        "The key of the CA leaves its machine",
         "A directory with `ca-key.pem` is copied to other machines.",
         "With this key, anybody can issue certificates that all members accept, and read or delete all data in etcd.",
         "Sign all certificates on one machine. The members need their own certificates and `ca.pem` only.",

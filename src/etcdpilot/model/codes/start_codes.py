@@ -85,7 +85,7 @@ START_CODES: dict[str, Explanation] = {
     ),
     "DATA-019": Explanation(
         "The release of etcd does not fit the data or the cluster",
-        "The data was written by a newer release, or the program is more than one minor release from the cluster.",
+        "The data was written by a newer release, or the binary is more than one minor release from the cluster.",
         IS_DOWN,
         "Install the release that it ran before. Leave the data as it is.",
     ),

@@ -73,7 +73,7 @@ class DataDiffers:
     @property
     def culprits(self) -> str:
         if not self.outliers:
-            return "no majority has the same data"
+            return "no quorum has the same data"
         verb = "differs" if len(self.outliers) == 1 else "differ"
         return f"{listed(self.outliers)} {verb} from the others"
 

@@ -23,12 +23,12 @@ FORMAT = "etcdpilot plan"
 MAY_BE_HIDDEN = re.compile(
     r"((?:token|password|secret|discovery|ctl_user)[\w-]*=).*", re.IGNORECASE
 )
-OTHER_CAS = "changed: the trusted certificate authorities"
+OTHER_CAS = "changed: the trusted CAs"
 # How stored plans of the releases say the same about a file. All else must be equal.
 SYNONYMS = (
     (r"(made anew:|replaces the present certificate,) .*", "certificate"),
     (r"made anew", "replaced"),
-    (r"changed: the authorities are others", OTHER_CAS),
+    (r"changed: the (authorities are others|trusted certificate authorities)", OTHER_CAS),
     (r"(changed: .*) is another one", r"\1"),
 )
 

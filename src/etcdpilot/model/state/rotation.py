@@ -52,6 +52,6 @@ class Rotation:
     def reminder(self) -> Remedy:
         """Only its own command continues it, and not `apply`."""
         rescuing = self.phase is RotationPhase.RESCUING
-        return "The replacement of the certificate authorities is not finished. To continue: " + (
+        return "The replacement of the CAs is not finished. To continue: " + (
             Command("pki rescue") if rescuing else Command("pki rotate-ca")
         )

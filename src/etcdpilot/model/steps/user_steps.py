@@ -89,7 +89,7 @@ class RemoveUser(KeepsMembership):
     hosts = ()
 
     def __str__(self) -> str:
-        whose = listed(self.ends) or f"all programs that log in as {quoted(self.user)}"
+        whose = listed(self.ends) or f"all clients that log in as {quoted(self.user)}"
         return f"remove the user {quoted(self.user)}, which ends the access of {whose}"
 
 

@@ -52,7 +52,7 @@ def unfit_system_refusals(inputs: PlanningInput, members: Collection[str]) -> It
     for lacking, names in grouped(inputs, members, lambda machine: " ".join(machine.lacks)):
         packages = dict.fromkeys(PACKAGES.get(each, "coreutils") for each in lacking.split())
         yield Refusal(
-            f"Programs are missing on {listed(names)}: {listed(tuple(lacking.split()))}.",
+            f"Tools are missing on {listed(names)}: {listed(tuple(lacking.split()))}.",
             "etcdpilot needs them to install and change a member.",
             f"Install {listed(tuple(packages))} there, and run this again.",
             members=names,

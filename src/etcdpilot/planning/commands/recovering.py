@@ -152,7 +152,7 @@ def majority_refusal(
     recover = again(inputs, verb, lost)
     replacements = [Command("member replace {}", x) for x in damaged if x in inputs.wanted.names]
     return Refusal(
-        f"{listed(tuple(have))} still have their data, and they are a majority."
+        f"{listed(tuple(have))} still have their data, and they are a quorum."
         if len(have) > 1
         else f"{have[0]} still has its data, and no damage was found in it.",
         f"{len(have)} of {len(voters)} voters; {len(voters) // 2 + 1} are needed. If they start, no data is lost.",

@@ -201,7 +201,7 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
             f"{wanted.name} is running, and a rescue would stop all members.",
             f"{observed.membership.quorum.answering} of {observed.membership.quorum.voters} voters answer.",
             Remedy(
-                "Renew certificates, or rotate authorities, without stopping the cluster:",
+                "Renew certificates, or rotate CAs, without stopping the cluster:",
                 Command("pki renew"),
                 Command("pki rotate-ca"),
             ),
@@ -234,7 +234,7 @@ def no_authority_to_sign(inputs: PlanningInput) -> Iterator[Refusal]:
                 Remedy(
                     "Import it from the machine where the cluster was created:",
                     Command("state import FILE"),
-                    "If it is lost, create a new authority. Every client then needs a new certificate and the new "
+                    "If it is lost, create a new CA. Every client then needs a new certificate and the new "
                     "ca.crt:",
                     Command("pki rescue --new-ca"),
                 ),
@@ -244,7 +244,7 @@ def no_authority_to_sign(inputs: PlanningInput) -> Iterator[Refusal]:
                 f"{name} expired on {kept.facts.not_after:%Y-%m-%d %H:%M} UTC.",
                 "Certificates that it signs are rejected.",
                 Remedy(
-                    "Create a new authority. Every client then needs a new certificate and the new ca.crt:",
+                    "Create a new CA. Every client then needs a new certificate and the new ca.crt:",
                     Command("pki rescue --new-ca"),
                 ),
             )

@@ -347,7 +347,7 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
             programs = replace(programs, kubernetes=False)
         if lines := programs.before_restore:
             yield Remedy(
-                "These programs keep their state in this cluster. Prepare them before you go on.",
+                "These clients keep their state in this cluster. Prepare them before you go on.",
                 Remedy(*lines).indented("    "),
             )
     yield from lost_member_warnings(inputs)
@@ -385,7 +385,7 @@ def lost_member_warnings(inputs: RestoreInput) -> Iterator[Advice]:
     elif restore.lost and not restore.started and inputs.wanted.abilities.follows_manager:
         yield (
             f"The cluster continues without {listed(restore.lost)}. A lost node must not boot again with its data: "
-            "a majority of them forms the old cluster, and their API servers serve it."
+            "a quorum of them forms the old cluster, and their API servers serve it."
         )
     elif not restore.started and (
         lost := tuple(x for x in restore.lost if x in inputs.wanted.names)
@@ -419,7 +419,7 @@ def earlier_host_warnings(wanted: ClusterSpec) -> Iterator[Advice]:
                 f"{old.name} was on {old.host}. etcdpilot does not stop its old etcd there, also not later. If a "
                 "majority of the old members runs, it accepts writes that this cluster never gets. If that is "
                 "another machine, free it when it is back:\n      "
-                + Command("destroy --host {}", old.host)
+                + Command("destroy --only-host {}", old.host)
             )
 
 

@@ -68,8 +68,8 @@ Clients = tuple[IssuedClient, ...]
 
 # For each phase: the clients that it locks out, and the phase to stop at.
 CLIENTS_FOLLOW = {
-    RotationPhase.ISSUING: ("that do not trust the new authority", "trusted"),
-    RotationPhase.RETIRING: ("with a certificate of the old authority", "issued"),
+    RotationPhase.ISSUING: ("that do not trust the new CA", "trusted"),
+    RotationPhase.RETIRING: ("with a certificate of the old CA", "issued"),
 }
 
 
@@ -263,7 +263,7 @@ def just_rotated(recorded: RecordedState, now: datetime) -> bool:
 def rotated_words(recorded: RecordedState) -> Advice:
     assert recorded.rotated is not None
     return (
-        f"The authorities were replaced at {recorded.rotated:%Y-%m-%d %H:%M} UTC. To replace them again, run: "
+        f"The CAs were replaced at {recorded.rotated:%Y-%m-%d %H:%M} UTC. To replace them again, run: "
         + Command("pki rotate-ca --again")
     )
 
@@ -274,7 +274,7 @@ def no_rotation_now(inputs: PlanningInput) -> Refusal | None:
         return refusal
     if not isinstance(inputs.observed.etcd.members, Known):
         return Refusal(
-            f"The authorities of {wanted.name} cannot be rotated: no member answers.",
+            f"The CAs of {wanted.name} cannot be rotated: no member answers.",
             "A rotation restarts one member after the other, and checks each of them.",
             Remedy(
                 "Start the cluster first. If its certificates have expired:", Command("pki rescue")
@@ -303,24 +303,24 @@ def later_phases(
 
     if begins(RotationPhase.TRUSTING):
         if not has_backup(inputs):
-            yield SaveSnapshot(because="the certificate authorities change")
+            yield SaveSnapshot(because="the CAs change")
         yield AdvanceCaRotation(names, RotationPhase.TRUSTING)
-        rolled = tuple(roll(inputs, "it must trust both authorities"))
+        rolled = tuple(roll(inputs, "it must trust both CAs"))
         yield from rolled
-        yield from updates_of_phase(inputs, leaves=False, because="it must trust both authorities")
+        yield from updates_of_phase(inputs, leaves=False, because="it must trust both CAs")
         inputs = replace(inputs, handed_to=last_successor(rolled) or inputs.handed_to)
     if begins(RotationPhase.ISSUING):
         yield AdvanceCaRotation(names, RotationPhase.ISSUING)
         leaves = {
             member.name: files_of_kind(inputs, member.name, *LEAF) for member in wanted.members
         }
-        because = "a new authority signs its certificate"
-        yield WriteFiles(tuple(leaves.items()), because="a new authority signs their certificates")
+        because = "a new CA signs its certificate"
+        yield WriteFiles(tuple(leaves.items()), because="a new CA signs their certificates")
         yield from updates_of_phase(inputs, leaves=True, because=because)
         yield from renewals(clients)
     if begins(RotationPhase.RETIRING):
         yield AdvanceCaRotation(names, RotationPhase.RETIRING)
-        because = "it must trust only the new authority"
+        because = "it must trust only the new CA"
         yield from roll(inputs, because)
         yield from updates_of_phase(inputs, leaves=False, because=because)
     if begins(RotationPhase.DONE):
@@ -349,15 +349,15 @@ def clients_of_old_authority(
 
 def lockout_refusal(clients: tuple[IssuedClient, ...], *, can_renew: bool) -> Refusal:
     """`can_renew`: the new authority signs already."""
-    first = Remedy("Let the new authority sign first:", Command("pki rotate-ca --until issued"))
+    first = Remedy("Let the new CA sign first:", Command("pki rotate-ca --until issued"))
     names = listed(tuple(dict.fromkeys(client.name for client in clients)))
     return Refusal(
-        f"The old certificate authority is still needed by {names}.",
+        f"The old CA is still needed by {names}.",
         "Their newest certificates were signed by it. Once it is removed, every member rejects these clients. Until then "
-        "members accept certificates of both authorities. There is no time limit.",
+        "members accept certificates of both CAs. There is no time limit.",
         Remedy(
             "" if can_renew else first,
-            "Give each of them a new certificate, and restart programs that read certificates only when they "
+            "Give each of them a new certificate, and restart clients that read certificates only when they "
             "start:",
             *(client.renewal for client in clients),
             "Then continue:",

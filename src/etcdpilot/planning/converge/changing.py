@@ -259,7 +259,7 @@ def outdated_by(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...])
     if name in data_elsewhere(inputs.wanted, inputs.observed):
         return ""
     if any(is_authority(file) for file in changed) or newer_bundle(inputs, name):
-        return "etcd reads certificate authorities only when it starts"
+        return "etcd reads CAs only when it starts"
     return reason_to_restart(inputs, name, changed)
 
 

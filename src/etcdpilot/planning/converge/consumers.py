@@ -115,7 +115,7 @@ def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
         elif any(is_unreadable(file, observed) for file in files):
             because = f"its user {observed.reader} cannot read its key"
         elif files:
-            because = "its certificate or the authorities that it trusts change"
+            because = "its certificate or the CAs that it trusts change"
         else:
             because = "it has not read its new settings yet"
         restarts = changes and consumer.may_restart and needs_restart(consumer, observed, access)
@@ -243,10 +243,10 @@ def unreachable_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
     for title, found in inputs.observed.consumers:
         if isinstance(found, Unknown):
             yield Refusal(
-                f"{title} cannot be updated, so the certificate authorities are not replaced now.",
+                f"{title} cannot be updated, so the CAs are not replaced now.",
                 f"{found.why}\nAt the end of the rotation, members would reject it.",
                 found.remedy
-                or "Start its host. If the program is no longer used, remove it from `consumers` in the cluster file.",
+                or "Start its host. If the consumer is no longer used, remove it from `consumers` in the cluster file.",
                 "I28",
             )
 
@@ -263,11 +263,11 @@ def stranded_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
             continue
         for warning in settings_warnings(consumer, observed, inputs):
             yield Refusal(
-                f"{consumer.title} must first use {access.ca}, so the certificate authorities are not replaced now.",
+                f"{consumer.title} must first use {access.ca}, so the CAs are not replaced now.",
                 "It would lose its access to the cluster.",
                 Remedy(
                     warning,
-                    "Update the program, and do what the warnings of this command say:",
+                    "Update the consumer, and do what the warnings of this command say:",
                     Command("apply"),
                 ),
                 "I28",
@@ -354,7 +354,7 @@ def settings_warnings(
     if text is None and access.ca == consumer.combined and observed.file(usual):
         yield (
             f"{usual} of {consumer.title} is not updated, because it is a link or has CAs of others. "
-            f"The program must read the CAs of the cluster from {access.ca}."
+            f"The consumer must read the CAs of the cluster from {access.ca}."
         )
     if text is None:
         if consumer.file:

@@ -60,7 +60,7 @@ def change_of(
         case ProvidedFile(path) as given if not recorded.given.is_installed(given, there):
             return FileChange(member, file.path, f"changed: {path}")
         case AuthorityBundle() if has_attributes(there, file):
-            return FileChange(member, file.path, "changed: the trusted certificate authorities")
+            return FileChange(member, file.path, "changed: the trusted CAs")
         case _ if not has_attributes(there, file):
             return FileChange(
                 member, file.path, f"was {attributes(there)}, becomes {attributes(file)}"

@@ -58,7 +58,7 @@ def schedule_plan(inputs: PlanningInput, *, access_control: bool) -> Plan:
         steps.insert(0, WriteFiles(tuple(changes.items()), because=WHY))
     steps[:0] = tool_steps(inputs)
     refusals = [
-        not_taken_over(name, "Its backups need programs and certificates that etcdpilot installs.")
+        not_taken_over(name, "Its backups need binaries and certificates that etcdpilot installs.")
         for name, host in inputs.observed.reachable.items()
         if is_untouched(wanted, host) and not wanted.abilities.follows_manager
     ]

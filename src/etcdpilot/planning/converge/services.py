@@ -194,7 +194,7 @@ def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, .
     if bundle is None:
         bundle = newer_bundle(inputs, name)
     if bundle is not None:
-        return "its trusted authorities have changed"
+        return "its trusted CAs have changed"
     return platform_of(inputs.wanted).outdated_service(inputs.wanted.member(name), host, changed)
 
 

@@ -164,7 +164,7 @@ def what_was_done(plan: Plan | None) -> list[str]:
     titles = [each.step.title for each in plan.steps]
     if plan.new_client_urls:
         titles.append(
-            f"the client URLs have changed, so give your programs the new ones ({mention('env')})"
+            f"the client URLs have changed, so give your clients the new ones ({mention('env')})"
         )
     return titles
 

@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 
 HEAD = ("Certificate", "Where", "Purpose", "Expires", "State")
 MEANINGS = {
-    "trusted": "Make every member trust the old and the new authority.",
-    "issued": "Give every member a certificate of the new authority.",
-    "done": "Make every member stop trusting the old authority.",
+    "trusted": "Make every member trust the old and the new CA.",
+    "issued": "Give every member a certificate of the new CA.",
+    "done": "Make every member stop trusting the old CA.",
 }
 
 
@@ -114,10 +114,10 @@ def rotation_view(cluster: WatchedCluster, report: CertificateReport, *, changes
         [
             tag("h2", "Renew"),
             tag("p", renew if changes else "Certificates of members are renewed by every apply."),
-            tag("h2", "Replace the authorities"),
+            tag("h2", "Replace the CAs"),
             tag(
                 "p",
-                "Give your programs the new ca.crt after the first phase, and new certificates after the second.",
+                "Give your clients the new ca.crt after the first phase, and new certificates after the second.",
             ),
             tag("ol", items, class_="steps"),
         ]
