@@ -7,7 +7,7 @@ def test_a_mistyped_backup_is_an_error_of_the_user_that_names_the_nearest(begin)
     for word in (name[:-1], "nope"):
         refused = user.type(f"restore {word}")
         assert refused.code == 2 and "There is no backup" in refused.text
-        assert f"{name}." in refused.text
+        assert name in refused.text.partition("\n")[2]
     assert user.type(f"restore {name}").code == 0
 
 

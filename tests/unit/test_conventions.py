@@ -58,6 +58,7 @@ MEANINGS = {
     "--owner": "user who will own",
     "--pods": "StatefulSet",
     "--port": "port",
+    "--raw": "unchanged",
     "--remove": "remove the (timer|schedule)",
     "--revision": "this (older )?revision",
     "--scheduled": "timers|schedule",

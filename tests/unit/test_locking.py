@@ -316,7 +316,7 @@ async def test_if_most_members_may_be_lost_the_message_names_recover_quorum(
 ) -> None:
     """But not if the unreachable hosts are those of members that have not joined yet."""
     hosts.b.reachable = hosts.c.reachable = False
-    with pytest.raises(Refused, match="majority of the hosts") as told:
+    with pytest.raises(Refused, match="quorum of the hosts") as told:
         async with locked_hosts(
             hosts.cluster_hosts, HostLock("prod", "me"), hosts.clock, voters=frozenset(voters)
         ):

@@ -11,7 +11,8 @@ def completion(shell: str) -> None:
     """Print a shell script. With it, the TAB key completes commands, options, members and backups.
 
     \b
-    bash:  etcdpilot completion bash > ~/.local/share/bash-completion/completions/etcdpilot
+    bash:  etcdpilot completion bash \\
+               > ~/.local/share/bash-completion/completions/etcdpilot
     zsh:   echo 'eval "$(etcdpilot completion zsh)"' >> ~/.zshrc
     fish:  etcdpilot completion fish > ~/.config/fish/completions/etcdpilot.fish
 

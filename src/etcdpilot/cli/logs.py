@@ -34,7 +34,7 @@ COLOURS = {"warn": "yellow", "error": "red", "panic": "red", "fatal": "red"}
 )
 @click.option("--follow", is_flag=True, help="Also show new entries, until Ctrl-C.")
 @click.option("--previous", is_flag=True, help="In a pod: the log before the last restart.")
-@click.option("--raw", is_flag=True, help="Print the entries as etcd wrote them.")
+@click.option("--raw", is_flag=True, help="Print the entries unchanged, as etcd wrote them.")
 @shared(FILE, OUTPUT, ENDPOINTS)
 def logs(call: Invocation, member: str, last: int, follow: bool, previous: bool, raw: bool) -> None:
     """Show the end of a member's log, also if the member is down. Changes nothing.

@@ -56,9 +56,10 @@ def rotate_ca(call: Invocation, until: str | None, again: bool, allow_client_loc
     interrupted, run it again.
 
     \b
-    trusted   every member trusts the old and the new CA; give clients the new ca.crt
-    issued    every member shows a certificate of the new CA, and the files that `pki client`
-              wrote are replaced; copy them to your clients
+    trusted   every member trusts the old and the new CA; give clients the new
+              ca.crt
+    issued    every member shows a certificate of the new CA, and the files that
+              `pki client` wrote are replaced; copy them to your clients
     done      no member trusts the old CA any more
 
     It asks before each phase, so that you can update the clients: it cannot see whether they use

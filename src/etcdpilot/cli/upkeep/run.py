@@ -42,6 +42,7 @@ NO_AGENT = (
     "names",
     multiple=True,
     type=click.Choice([task.value for task in Task]),
+    metavar="TASK",
     help="Only this task, even if it is not due. Can be repeated.",
 )
 @click.option(
@@ -60,11 +61,13 @@ def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: boo
 
     \b
     certificates  renew those that are about to expire, without a restart
-    repair        free a full database, replace dead members, remove dead learners, or propose this
+    repair        free a full database, replace dead members, remove dead
+                  learners, or propose this
     backup        take a backup, verify it, and delete old ones
-    defragment    return free space in the databases to the disks, one member at a time
+    defragment    return free space to the disks, one member at a time
     compare       test reading and writing, and compare the data of all members
-    test-restore  restore the newest backup into a temporary cluster, and compare all keys
+    test-restore  restore the newest backup into a temporary cluster, and
+                  compare all keys
     doctor        look for everything else that is wrong
     notify        send messages, if the cluster file says how
     """
