@@ -11,12 +11,6 @@ from etcdpilot.cli.main import main
 
 WITHOUT_JSON = {
     "it is interactive": ("dashboard",),
-    "it has no JSON yet": (
-        "state export",
-        "state import",
-        "state new-key",
-        "state take-over",
-    ),
     "it runs another program, or stands in for one": (
         *(
             "ctl",
@@ -73,6 +67,10 @@ SIMULATED = {
     "recover quorum": ("!lose_two", "recover quorum --lost etcd-0 --lost etcd-1"),
     "restart": ("restart",),
     "restore": ("restore latest",),
+    "state export": ("state export {home}/copy",),
+    "state import": ("state export {home}/copy", "!lose_state", "state import {home}/copy"),
+    "state new-key": ("state new-key {home}/second.key",),
+    "state take-over": ("!lose_state", "state take-over --decrypt-with {home}/recovery.key"),
     "status": ("status",),
     "up": ("down", "up"),
     "upgrade": ("upgrade 3.5.36 --etcd-dir {etcd}/3.5.36",),

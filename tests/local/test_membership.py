@@ -94,7 +94,7 @@ def test_yes_does_not_remove_a_voter_that_is_only_missing_in_the_cluster_file(cl
     cluster.begin_with(3)
     cluster.name_members(0, 1)
     refused = cluster.run("apply", "--yes", code=3).err
-    assert "etcd-2 would leave the cluster" in refused and "--remove etcd-2" in refused
+    assert "etcd-2 would leave the cluster" in refused and "--allow-removal etcd-2" in refused
     assert len(cluster.members()) == 3
 
 

@@ -47,6 +47,8 @@ MEMBER = {
     "raft_term": NUMBER,
     "raft_index": NUMBER,
     "applied_index": NUMBER,
+    "lag": NUMBER,
+    "db_size_quota": NUMBER,
     "certificate_expires": TEXT,
     "errors": LIST,
     "is_learner": bool,

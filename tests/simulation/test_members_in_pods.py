@@ -61,7 +61,9 @@ def test_scaling_goes_on_if_the_first_new_member_was_added_but_not_started(begin
     assert user.type("apply").code == 0, user.transcript[-1]
     require_settled(user)
     user.site.write(user.site.read() | {"members": 3})
-    assert user.type("apply --remove etcd-3 --remove etcd-4").code == 0, user.transcript[-1]
+    assert user.type("apply --allow-removal etcd-3 --allow-removal etcd-4").code == 0, (
+        user.transcript[-1]
+    )
     require_settled(user)
 
 

@@ -54,7 +54,7 @@ def go_to_older_clone(user, clone):
 
 
 def take_over(user):
-    return must(user, f"state take-over --key {user.site.home}/recovery.key")
+    return must(user, f"state take-over --decrypt-with {user.site.home}/recovery.key")
 
 
 def test_a_state_from_before_a_ca_rotation_is_refused_until_it_is_imported_again(begin):
@@ -117,7 +117,7 @@ def test_only_a_clone_that_has_had_a_change_takes_it_back_unasked(begin, in_pods
 
 def test_another_machine_finishes_a_replacement_with_the_same_command(begin):
     user = begin()
-    second, command = clone_of(user), f"member replace etcd-1 --host {HOSTS[5]}"
+    second, command = clone_of(user), f"member replace etcd-1 {HOSTS[5]}"
     assert user.type(command, killed_at="configure").code == KILLED
     go_to_older_clone(user, second)
     assert "+ members[etcd-1].retire" in refused(user, "apply")
@@ -169,7 +169,7 @@ def test_a_cluster_without_any_generation_gets_one_with_its_next_change(begin):
     first = go_to(user, second)
     must(user, "plan --exit-code")  # no record has changed yet
     go_to(user, first)
-    must(user, f"member replace etcd-1 --host {HOSTS[5]}")
+    must(user, f"member replace etcd-1 {HOSTS[5]}")
     go_to(user, second)
     assert f"+ members[etcd-1].host: {HOSTS[5]}" in refused(user, "plan")
 

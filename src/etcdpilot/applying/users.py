@@ -256,7 +256,7 @@ async def require_listed_administrators(context: StepContext) -> None:
     raise ClusterFailed(
         "Authentication was disabled again, because somebody keeps adding administrators.",
         why=f"The cluster file does not give the role root to {listed(tuple(map(quoted, found)))}.",
-        remedy="Stop the program that does this, then run the same command again.",
+        remedy="Stop the client that does this, then run the same command again.",
     )
 
 
@@ -293,7 +293,7 @@ async def require_works(consumer: ConsumerSpec, since: int) -> None:
                     f"{consumer.title} lost its access to etcd, so authentication was disabled again.",
                     why=why,
                     remedy=f"Perhaps the roles of the user {consumer.etcd_user} do not permit all keys that the "
-                    "program uses, or the program has not read its new settings. Correct that, then run the "
+                    "program uses, or the consumer has not read its new settings. Correct that, then run the "
                     "same command again.",
                 )
             await asyncio.sleep(AGAIN_SECONDS)

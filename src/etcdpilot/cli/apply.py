@@ -8,6 +8,7 @@ import click
 
 from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.endpoints import from_file
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.options import ALLOW_REDUCED_REDUNDANCY, ALLOW_REVERT, waived
 from etcdpilot.workflows.plan_files import read_plan
@@ -17,7 +18,10 @@ from etcdpilot.workflows.plan_files import read_plan
 @click.argument("saved", required=False, metavar="[PLAN.JSON]")
 @shared(FILE, OUTPUT, YES)
 @click.option(
+    "--allow-removal",
     "--remove",
+    "remove",
+    cls=RenamedOption,
     multiple=True,
     metavar="NAME",
     help="Confirm the removal of a member that is no longer in the cluster file. Required even with --yes.",

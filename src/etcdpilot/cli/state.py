@@ -12,9 +12,10 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_store
-from etcdpilot.console.groups import Verbs
+from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.invocation import (
     FILE,
+    OUTPUT,
     Invocation,
     shared,
 )
@@ -34,7 +35,7 @@ def state() -> None:
 
 
 @state.command(name="export")
-@shared(FILE)
+@shared(FILE, OUTPUT)
 @click.argument("target", metavar="FILE")
 def export(call: Invocation, target: str) -> None:
     """Write the state directory of this cluster to FILE, encrypted with age and a passphrase.
@@ -45,13 +46,14 @@ def export(call: Invocation, target: str) -> None:
 
     chosen, path = call.select_cluster(), Path(target)
     export_to(chosen, path, partial(passphrase, confirm=True))
-    click.echo(
-        f"{path} holds the keys of {chosen.wanted.name}'s authorities. Keep its passphrase apart from it."
+    call.print_result(
+        {"cluster": chosen.wanted.name, "file": str(path)},
+        f"{path} holds the keys of {chosen.wanted.name}'s CAs. Keep its passphrase apart from it.",
     )
 
 
 @state.command(name="import")
-@shared(FILE)
+@shared(FILE, OUTPUT)
 @click.argument("source", metavar="FILE")
 def import_(call: Invocation, source: str) -> None:
     """Import a file that `state export` wrote, to manage the cluster from this machine."""
@@ -61,17 +63,19 @@ def import_(call: Invocation, source: str) -> None:
     before = import_from(chosen, source, passphrase)
     if before is not None:
         click.echo(f"The earlier files are in {before}.", err=True)
-    say(
+    call.print_result(
+        {"cluster": chosen.wanted.name, "state": chosen.places.whole, "earlier_files": before},
         Remedy(
             f"The state of {chosen.wanted.name} is in {chosen.places.whole} now. To see it:",
             Command("status"),
-        )
+        ),
     )
 
 
 @state.command(name="new-key")
 @click.argument("target", metavar="[FILE]", required=False)
-def new_key(target: str | None) -> None:
+@shared(OUTPUT)
+def new_key(call: Invocation, target: str | None) -> None:
     """Create a recovery key, and print its public key. Write this key into `backup.recovery-key` of
     the cluster file. Every backup then includes an encrypted copy of the state directory.
 
@@ -89,17 +93,24 @@ def new_key(target: str | None) -> None:
             "To encrypt the backups themselves for it, list it below `backup.encrypt-to`.\n"
             f"{path} is the private key. Move it to a safe place, apart from this machine and from the backups."
         )
-    click.echo(
+    call.print_result(
+        {"public_key": public, "private_key_file": path},
         f"Add this public key to the cluster file. Backups then include the state directory, encrypted:\n"
-        f"    backup: {{recovery-key: {public}}}\n{kept}"
+        f"    backup: {{recovery-key: {public}}}\n{kept}",
     )
 
 
 @state.command(name="take-over")
-@shared(FILE)
+@shared(FILE, OUTPUT)
 @with_store
 @click.option(
-    "--key", "--decrypt-with", metavar="FILE", default=None, help="The private recovery key."
+    "--decrypt-with",
+    "--key",
+    "key",
+    cls=RenamedOption,
+    metavar="FILE",
+    default=None,
+    help="The private recovery key.",
 )
 @click.option(
     "--this-copy",
@@ -119,26 +130,28 @@ def take_over(call: Invocation, url: str | None, key: str | None, this_copy: boo
     if this_copy and (url or key):
         raise click.UsageError("--this-copy uses no backup, so it needs neither a store nor a key.")
     if this_copy:
-        chosen, source = call.select_cluster(), "that it had"
+        chosen, name, source = call.select_cluster(), None, "that it had"
         workflow.require_own_copy(chosen)
     else:
         where = find_where(call.file, call.state, url, needs_hosts=True)
         chosen, secret = where.chosen, partial(recovery_secret, key=key, passphrase=passphrase)
         name = asyncio.run(workflow.fetch_state(chosen.wanted, chosen.state, where.store, secret))
         source = f"from {clean(name)}"
+    taken = {"cluster": chosen.wanted.name, "state": chosen.places.whole, "backup": name}
     if chosen.wanted.pods is not None:
         told = f"The state {source} is in {chosen.places.whole} now. To see it:"
-        say(Remedy(told, Command("status")))
+        call.print_result(taken, Remedy(told, Command("status")))
         return
     asyncio.run(workflow.claim(chosen.wanted, chosen.state, say))
-    say(
+    call.print_result(
+        taken,
         Remedy(
             f"This machine manages {chosen.wanted.name} now, with the state {source}.",
             "The hosts now refuse changes from the previous machine. Check the cluster, and set up its maintenance "
             "here:",
             Command("status"),
             Command("upkeep install"),
-        )
+        ),
     )
 
 
@@ -148,7 +161,9 @@ def passphrase(*, confirm: bool = False) -> str:
     entered = os.environ.get(PASSPHRASE)
     if entered is None and sys.stdin.isatty():
         question = "New passphrase" if confirm else "Passphrase"
-        entered = str(click.prompt(question, hide_input=True, confirmation_prompt=confirm))
+        entered = str(
+            click.prompt(question, hide_input=True, confirmation_prompt=confirm, err=True)
+        )
     if not entered:
         raise SpecError(
             "No passphrase was given.",

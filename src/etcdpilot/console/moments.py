@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.backup_stores import naming_second_store
+from etcdpilot.console.groups import RenamedOption
 from etcdpilot.console.selecting import Callback
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.advice import Command, Remedy
@@ -44,6 +45,7 @@ def at_option(doing: str, *names: str) -> Callable[[Callback], Callback]:
     return click.option(
         *(names or ("--at",)),
         "at",
+        cls=RenamedOption,
         metavar="TIME",
         callback=parse,
         help=f"{doing} this time, which `backup stream` has recorded: {FORMS}.",

@@ -32,7 +32,9 @@ def quorum_text(quorum: Quorum) -> str:
         return f"{answering}, {quorum.needed} are needed: no quorum"
     if quorum.tolerance > 1:
         return f"{answering}, {quorum.tolerance} failures are tolerated"
-    return f"{answering}, {quorum.tolerance or 'no'} failure is tolerated"
+    if quorum.tolerance == 1:
+        return f"{answering}, 1 failure is tolerated"
+    return f"{answering}, one more failure stops writes"
 
 
 def status_text(status: Status) -> str:
@@ -46,9 +48,7 @@ def members_text(status: Status) -> str:
         )
     if status.is_misled:
         return marked(False, f"{clean(status.name)} cannot be checked from this machine.")
-    rows = [member_cells(row) for row in status.members]
-    head = ("member", "state", "version", "db size", "cert ends", "client URL")
-    lines = [summary(status, is_bad=status.is_bad), "", columns(head, rows)]
+    lines = [summary(status, is_bad=status.is_bad), "", members_table(status.members)]
     lines += [
         marked(False, f"{clean(row.name)}: {clean(error)}")
         for row in status.members
@@ -136,12 +136,25 @@ def summary(status: Status, *, is_bad: bool = False) -> str:
     )
 
 
+def members_table(members: tuple[MemberRow, ...]) -> str:
+    """With versions only if they differ: the summary has the one of the cluster, and the table
+    should fit into 80 columns."""
+    head = ("member", "state", "version", "lag", "db size", "quota", "cert expires", "client URL")
+    table = [head, *map(member_cells, members)]
+    if len({row.version for row in members if row.version}) < 2:
+        table = [(*cells[:2], *cells[3:]) for cells in table]
+    return columns(table[0], table[1:])
+
+
 def member_cells(row: MemberRow) -> tuple[str, ...]:
+    quota = row.db_size_quota or 0
     return (
         row.name,
         "leader" if row.is_leader else row.state,
         row.version or "?",
+        "-" if row.lag is None else str(row.lag),
         size(row.db_size),
+        f"{row.db_size / quota:.0%}" if row.db_size and quota > 0 else "-",
         f"{row.certificate_expires:%Y-%m-%d}" if row.certificate_expires else "-",
         ",".join(row.client_urls),
     )

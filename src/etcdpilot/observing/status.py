@@ -82,6 +82,7 @@ def status_of(
         (each.name for each in rows if each.id in leaders and each.works), None
     )
     rows = tuple(replace(each, is_leader=True) if each.name == leader else each for each in rows)
+    rows = with_lag(rows, leader)
     statuses |= answers
     if observed.alarms:  # each member repeats those of all members as its own errors
         rows = tuple(
@@ -100,6 +101,17 @@ def status_of(
         observed=observed,
         returned=observed.returned,
         inquiry=inquiry,
+    )
+
+
+def with_lag(rows: tuple[MemberRow, ...], leader: str | None) -> tuple[MemberRow, ...]:
+    """They answer at slightly different times, so a follower can seem to be ahead."""
+    foremost = next((each.applied_index for each in rows if each.name == leader), None)
+    if not foremost:  # etcd 3.3 and older report none
+        return rows
+    return tuple(
+        replace(each, lag=max(0, foremost - each.applied_index)) if each.applied_index else each
+        for each in rows
     )
 
 
@@ -183,6 +195,7 @@ def with_answer(found: MemberRow, answer: MemberStatus, *, is_listed: bool) -> M
         raft_term=answer.raft_term,
         raft_index=answer.raft_index,
         applied_index=answer.raft_applied_index,
+        db_size_quota=answer.db_size_quota or None,
         errors=answer.errors,
     )
 

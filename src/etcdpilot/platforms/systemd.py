@@ -94,7 +94,7 @@ class SystemdServices(HostPlatform):
             # Another one was installed, for example by an interrupted run.
             return f"it still runs {executable_of(host)}"
         if isinstance(host.binary, Unknown):
-            return "its etcd program was changed after it was installed"
+            return "its etcd binary was changed after it was installed"
         return ""
 
     def outdated_service(

@@ -28,7 +28,7 @@ def ca_passphrase(*, new: bool = False) -> bytes:
     passphrase = os.environb.get(PASSPHRASE.encode()) or from_file() or from_terminal(twice=new)
     if not passphrase:
         raise SpecError(
-            "The keys of the certificate authorities are encrypted, and no passphrase was given.",
+            "The keys of the CAs are encrypted, and no passphrase was given.",
             why="It cannot be asked for, because there is no terminal.",
             remedy=f"Set ${PASSPHRASE}, or ${FILE} to the path of a file that contains it.",
         )
@@ -57,7 +57,7 @@ def from_terminal(*, twice: bool) -> bytes:
         return b""
     from getpass import getpass
 
-    passphrase = getpass("Passphrase of the authorities' keys: ")
+    passphrase = getpass("Passphrase of the CAs' keys: ")
     if twice and getpass("Repeat the passphrase: ") != passphrase:
         raise SpecError("The two passphrases differ.", remedy="Run the same command again.")
     return passphrase.encode()

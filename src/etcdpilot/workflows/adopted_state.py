@@ -104,8 +104,8 @@ async def assume_certificates(wanted: ClusterSpec, state: StateFolder, hosts: Cl
         own = signing_pair(trust.ca, await ca_key_of(wanted, hosts))
         if own is None:
             raise SpecError(
-                f"{wanted.adopted.ca_key} is not the key of the authority of {wanted.name}.",
-                why=f"Its members trust the authority in {members[0][1].authority}.",
+                f"{wanted.adopted.ca_key} is not the key of the CA of {wanted.name}.",
+                why=f"Its members trust the CA in {members[0][1].authority}.",
                 remedy="Correct adopted.ca-key in the cluster file.",
             )
         place = AUTHORITIES.pair(client_authority(wanted))

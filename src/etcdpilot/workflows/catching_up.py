@@ -159,9 +159,9 @@ async def trusted_by_members(wanted: ClusterSpec, *, with_peers: bool = False) -
     if not files:
         failed = next((each for each in found if isinstance(each, HostFailed)), None)
         raise failed or SpecError(
-            f"No host has the certificate authority of {wanted.name}.",
+            f"No host has the CA of {wanted.name}.",
             why="So it cannot be checked whether a copy of the state directory belongs to this cluster.",
-            remedy=Remedy("Create new authorities:", Command("pki rescue --new-ca")),
+            remedy=Remedy("Create new CAs:", Command("pki rescue --new-ca")),
         )
     return files
 

@@ -12,6 +12,7 @@ from etcdpilot.diagnosing.glance import at_a_glance
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.status import Backups, Status
 from etcdpilot.model.sentences import listed
@@ -45,10 +46,25 @@ async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False
     found = replace(found, returned=(*found.returned, *elsewhere))
     if with_hosts and (stopped := to_look_up(found, context)):
         found = await with_hosts_of(stopped, found, context)
-    found = replace(found, backups=known_backups(context))
+    found = replace(with_quotas_of_file(found, context), backups=known_backups(context))
     return at_a_glance(
         found, context.clock.now(), managed=True, shown_manager=context.wanted.manager
     )
+
+
+def with_quotas_of_file(status: Status, context: ClusterContext) -> Status:
+    """Before etcd 3.6, only the metrics have the quota, and they take too long for `status`."""
+    wanted = context.wanted
+    if not wanted.has_hosts or wanted.abilities.follows_manager:
+        return status
+    quotas = {each.name: each.quota or DEFAULT_QUOTA for each in wanted.members}
+    rows = (
+        replace(row, db_size_quota=row.db_size_quota or quotas.get(row.name))
+        if row.db_size
+        else row
+        for row in status.members
+    )
+    return replace(status, members=tuple(rows))
 
 
 def to_look_up(status: Status, context: ClusterContext) -> list[str]:

@@ -120,9 +120,9 @@ def newest_of_cluster(
                 return name, found
             raise SpecError(
                 f"{name} does not belong to this cluster: its members do not accept the certificate in it.",
-                why="Somebody else may have written it, or the authorities were replaced after it was made.",
+                why="Somebody else may have written it, or the CAs were replaced after it was made.",
                 remedy=Remedy(
-                    "If there is no other copy, create new authorities:",
+                    "If there is no other copy, create new CAs:",
                     Command("pki rescue --new-ca"),
                 ),
             )

@@ -21,7 +21,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "directory and `initial-cluster-state: new`, and formed a cluster of its own.",
         "Every member looks healthy by itself, but each cluster has its own keys. Clients write to one and read from the "
         "other.",
-        "Decide which cluster holds the right data; usually it is the one with the majority. Save a backup of the other, "
+        "Decide which cluster holds the right data; usually it is the one with the quorum. Save a backup of the other, "
         "stop it, and add its machine to the right cluster as a new member with an empty data directory.",
     ),
     "CLU-002": Explanation(
@@ -33,9 +33,9 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "CLU-003": Explanation(
         "The cluster has no quorum",
-        "Only a minority of the voting members works. etcd needs a majority: 2 of 3, or 3 of 5.",
+        "Only a minority of the voting members works. etcd needs a quorum: 2 of 3, or 3 of 5.",
         "etcd accepts no writes, and no reads that have to be up to date.",
-        "Start the members that are down. Do not restart the others. Without a majority, a restarted member "
+        "Start the members that are down. Do not restart the others. Without quorum, a restarted member "
         "cannot be backed up. If most machines are gone for good, use "
         + Command("recover quorum")
         + ".",
@@ -48,7 +48,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "Start it with "
         + Command("apply")
         + ", which also names the cause if it does not start. If its machine is gone for good: "
-        + Command("member replace NAME --host HOST")
+        + Command("member replace NAME HOST")
         + ".",
     ),
     "CLU-005": Explanation(
@@ -101,7 +101,7 @@ DIAGNOSES: dict[str, Explanation] = {
     "CLU-012": Explanation(
         "The leader changes often",
         "etcd elected several new leaders within a short time, or one every hour.",
-        "Writes are not possible during an election. Programs that wait for etcd may fail over or restart.",
+        "Writes are not possible during an election. Clients that wait for etcd may fail over or restart.",
         "Look for slow disks, a slow network, and machines that are overloaded or paused, such as by live migration.",
     ),
     "CLU-013": Explanation(
@@ -140,12 +140,12 @@ DIAGNOSES: dict[str, Explanation] = {
     "CLU-019": Explanation(
         "The network between members is slow",
         "One of ten round trips between two members takes longer than 50 ms.",
-        "Every write needs a round trip to a majority. Heartbeats that arrive late cause elections.",
+        "Every write needs a round trip to a quorum. Heartbeats that arrive late cause elections.",
         "Put the members closer together, or raise `heartbeat-interval` and `election-timeout` on all of them.",
     ),
     "CLU-020": Explanation(
         "Writes are waiting",
-        "More than 100 writes wait until a majority has confirmed them.",
+        "More than 100 writes wait until a quorum has committed them.",
         "Clients time out. From 5000 on, etcd refuses new writes.",
         "Find the client that writes so much, or give the members faster disks.",
     ),
@@ -182,12 +182,12 @@ DIAGNOSES: dict[str, Explanation] = {
         "A member was removed or replaced while its host was off, so etcd is still installed there.",
         "It may start at every boot, although it does not belong to the cluster any more.",
         "Free the host: "
-        + Command("destroy --host HOST")
+        + Command("destroy --only-host HOST")
         + ". If the host hangs at boot because it waits for etcd, this command also lets the boot continue.",
     ),
     "CLU-026": Explanation(
         "A member has no leader, or does not answer reads",
-        "The member runs, but is cut off from the majority, or does not keep up with it. Often its disk hangs. Its "
+        "The member runs, but is cut off from the quorum, or does not keep up with it. Often its disk hangs. Its "
         "health checks and its metrics may still look good.",
         "Clients that use it get errors, and the cluster survives fewer failures.",
         "Look at its host: `dmesg` shows errors of the disk. Then check its connection to the other members.",
@@ -196,7 +196,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "Members from before a restore or recovery are back",
         "Their hosts could not be reached during `restore` or `recover quorum`, so they still have the old data and "
         "the old cluster ID.",
-        "If they are a majority of the old cluster, they accept writes that this cluster never gets.",
+        "If they are a quorum of the old cluster, they accept writes that this cluster never gets.",
         Command("apply")
         + " stops them and renames their data. Those that the cluster file names join as new members. Writes that "
         "the old cluster has accepted meanwhile are only in the renamed data.",
@@ -235,7 +235,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "A member has lost its data",
         "The member is in the member list and does not run. Its data directory is empty, or contains older data than "
         "before.",
-        "A member that starts like this can help elect a leader that lacks confirmed writes. These writes would be lost, "
+        "A member that starts like this can help elect a leader that lacks acknowledged writes. These writes would be lost, "
         "without any alarm.",
         "Do not start it. "
         + Command("member replace NAME")
@@ -247,7 +247,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "linearizable read, it has a lower revision than another had before.",
         "What a client reads depends on the member that it asks. etcd notices this only if its corruption checks are "
         "enabled. By default they are not.",
-        "Save a backup of every member. Then replace the member that differs from the majority: "
+        "Save a backup of every member. Then replace the member that differs from the others: "
         + Command("member replace NAME")
         + ".",
     ),
@@ -263,7 +263,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "etcd has raised the alarm CORRUPT",
         "etcd compared its members and found different data.",
         "The cluster refuses writes until the alarm is disarmed.",
-        Command("health")
+        Command("doctor --deep")
         + " shows which member differs. Remove it with "
         + Command("member remove NAME")
         + ". Then run "
@@ -303,7 +303,7 @@ DIAGNOSES: dict[str, Explanation] = {
     "DATA-009": Explanation(
         "A member runs with --unsafe-no-fsync",
         "The member confirms writes before they are on its disk.",
-        "A power cut loses confirmed writes, and can damage the data.",
+        "A power cut loses acknowledged writes, and can damage the data.",
         "Remove the option, and restart the member.",
     ),
     "DATA-011": Explanation(
@@ -324,7 +324,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "estimates, and it cannot tell the prefixes of deleted keys.",
         "At the quota the whole cluster refuses writes.",
         "If old revisions fill it: "
-        + Command("recover nospace --keep-revisions 0")
+        + Command("recover nospace --keep-history 0")
         + ". Otherwise delete keys first, or raise the quota. For exact sizes, also of deleted keys: "
         + Command("backup show latest --sizes")
         + ".",
@@ -342,12 +342,12 @@ DIAGNOSES: dict[str, Explanation] = {
         "Members answer reads and no alarm is raised, but a key could not be written and deleted in time.",
         "The writes of clients probably fail too.",
         "Look for slow disks and for a client that writes too much, and read the log of the leader. To repeat the test: "
-        + Command("health")
+        + Command("doctor --deep")
         + ".",
     ),
     "DISK-002": Explanation(
         "A disk is slow",
-        "One of a hundred writes to the log takes longer than 16 ms, or one of a hundred commits longer than 32 ms.",
+        "WAL fsync p99 is above 16 ms, or backend commit p99 is above 32 ms.",
         "Every write waits for the disks. When they stall for a second, the cluster elects a new leader.",
         "Give etcd an SSD that nothing else uses. On a virtual machine, check the storage of the hypervisor, and the "
         "limits that it sets.",
@@ -405,7 +405,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The machine is weaker than etcd recommends",
         "etcd recommends two to four processor cores, 8 GB of memory, and an SSD that nothing else uses.",
         "Slow machines cause elections, during which writes are not possible.",
-        "Move the member to a better machine: " + Command("member replace NAME --host HOST") + ".",
+        "Move the member to a better machine: " + Command("member replace NAME HOST") + ".",
     ),
     "HOST-011": Explanation(
         "The etcd binary was changed",
@@ -504,7 +504,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The v2 API is on",
         "The member answers at /v2/keys. It runs with `enable-v2`, or with etcd before 3.4, where that is the default.",
         "Its keys are not in etcd's snapshots. etcd 3.6 does not have this API, and does not start with its data.",
-        "Move the programs that use it to the v3 API before the upgrade to 3.6.",
+        "Move the clients that use it to the v3 API before the upgrade to 3.6.",
     ),
     "VER-005": Explanation(
         "The release is no longer maintained",
@@ -520,7 +520,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "Its bugs are not reported. In a new minor release, options, defaults and metrics may have changed too, so "
         "other findings may be missing.",
         "Read etcd's changelog, and look for a newer etcdpilot. "
-        + Command("health")
+        + Command("doctor --deep")
         + " checks reads, writes and the data with any release.",
     ),
     "AUTH-001": Explanation(

@@ -48,6 +48,8 @@ class MemberRow:
     is_learner: bool = False
     works: bool | None = None
     note: str = ""
+    lag: int | None = None  # Raft entries that the leader has applied, and this member has not
+    db_size_quota: int | None = None  # before etcd 3.6, that of the cluster file
 
     @property
     def is_voter(self) -> bool:

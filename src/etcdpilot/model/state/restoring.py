@@ -12,6 +12,7 @@ from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.etcd.space import DEFAULT_QUOTA as DEFAULT_QUOTA
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.sentences import listed
@@ -24,7 +25,6 @@ V2_ELSEWHERE = f"Only the backups of {mention('backup save')} and of upkeep have
 V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. {V2_ELSEWHERE}"
 
 MiB = 1 << 20
-DEFAULT_QUOTA = 2 << 30  # bytes; etcd's own, when no option names another
 
 
 @dataclass(frozen=True, slots=True)

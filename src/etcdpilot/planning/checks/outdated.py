@@ -55,7 +55,7 @@ def way_to_newer_state(wanted: ClusterSpec, newest: Generation) -> Remedy:
     host = newest.made.host
     from_backup = Remedy(
         "If that machine is lost, take over with the copy in the newest backup:",
-        Command("state take-over --key FILE"),
+        Command("state take-over --decrypt-with FILE"),
     )
     return Remedy(
         f"Export the state on {host}, and import it here:",

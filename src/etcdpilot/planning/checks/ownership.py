@@ -32,7 +32,7 @@ def unreachable_refusals(
             if can_replace:
                 remedy += Remedy(
                     "\nIf the machine is gone for good:",
-                    Command("member replace {} --host HOST", name),
+                    Command("member replace {} HOST", name),
                 )
             yield Refusal(
                 f"The host of {name} cannot be checked.",
@@ -113,7 +113,7 @@ def of_another_cluster(
                     "more, free its hosts with its cluster file:",
                     Command("destroy -f FILE"),
                     f"If {marker.cluster} has no member on this host any more, free only this host:",
-                    Command("destroy {} --host {}", marker.cluster, member.host),
+                    Command("destroy {} --only-host {}", marker.cluster, member.host),
                 ),
                 "I24",
                 members=(member.name,),
@@ -139,12 +139,10 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
     hosts = "The host of" if len(names) == 1 else "The hosts of"
     from_backup = Remedy(
         "Or take it from the newest backup, with the recovery key:",
-        Command("state take-over --key FILE"),
+        Command("state take-over --decrypt-with FILE"),
     )
     why = "The CA keys of that cluster are in the other state directory."
-    without = Remedy(
-        "If it is lost for good, create new authorities:", Command("pki rescue --new-ca")
-    )
+    without = Remedy("If it is lost for good, create new CAs:", Command("pki rescue --new-ca"))
     if not wanted.issues_certificates and wanted.abilities.records_generation:
         why = "The records of that cluster are in the other state directory."
         without = Remedy("If it is lost for good, take over without it:", THIS_COPY)
@@ -167,7 +165,7 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
 
 
 def way_to_free(inputs: PlanningInput, names: tuple[str, ...]) -> Advice:
-    """`destroy --gone` leaves hosts behind. Only suggested if they are too few for a quorum, and
+    """`destroy --lost` leaves hosts behind. Only suggested if they are too few for a quorum, and
     the others are empty. Otherwise the cluster may work, with only its state directory missing."""
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     others = wanted.names.difference(names)
@@ -177,7 +175,7 @@ def way_to_free(inputs: PlanningInput, names: tuple[str, ...]) -> Advice:
         return ""
     return Remedy(
         "If that cluster was destroyed while a host could not be reached, free the host:",
-        *(Command("destroy {} --host {}", wanted.name, wanted.machine(n).host) for n in names),
+        *(Command("destroy {} --only-host {}", wanted.name, wanted.machine(n).host) for n in names),
     )
 
 

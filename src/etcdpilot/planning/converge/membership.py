@@ -62,7 +62,7 @@ def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[
     """About programs that have a list of the client URLs."""
     if changes_client_urls(inputs, steps):
         others = " that are not listed under `consumers`" if inputs.wanted.consumers else ""
-        yield f"The client URLs change. Programs{others} need the new ones: " + Command("env")
+        yield f"The client URLs change. Clients{others} need the new ones: " + Command("env")
     known = client_urls(inputs) if inputs.wanted.pods is None else set()
     for step in steps:
         if isinstance(step, StartLearner) and known & set(
@@ -93,7 +93,7 @@ def removal_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     if gone and stopped and not once_others_run(lost, inputs.observed).holds:
         yield Refusal(
             f"{', '.join(gone)} cannot be removed, because the cluster has no quorum.",
-            "A majority of the members must agree to the removal, but too few of them can be started.",
+            "A quorum of the members must agree to the removal, but too few of them can be started.",
             Remedy(
                 "Start the hosts that cannot be reached, then the members:",
                 Command("up"),
@@ -113,7 +113,7 @@ def unreachable_joiner_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             Remedy(
                 "Start the host, or correct its address in the cluster file, and run this again. If the machine is "
                 "gone for good, replace or remove the member:",
-                Command("member replace {} --host HOST", member.name),
+                Command("member replace {} HOST", member.name),
                 Command("member remove {}", member.name),
             ),
             "I18",
@@ -184,7 +184,7 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "or replace the member with a new one.",
                 Remedy(
                     "To replace it, restore its old host in the cluster file, then run:",
-                    Command("member replace {} --host {}", member.name, member.host),
+                    Command("member replace {} {}", member.name, member.host),
                     f"To move it, stop it, copy {place} to the new host, and run this again.",
                 ),
                 "I7",
@@ -205,7 +205,7 @@ def occupied_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 Remedy(
                     f"Choose another host for {member.name}, or leave it out of the cluster file until {old} is "
                     f"removed. To remove {old}:",
-                    Command("apply --remove {}", old),
+                    Command("apply --allow-removal {}", old),
                     f"If {member.name} is only a new name for {old}, keep its peer URL as it was.",
                 ),
                 "I2",
@@ -230,7 +230,7 @@ def stopped_cluster_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         if retired(member.name) in inputs.observed.membership.names and member.name in needed:
             yield Refusal(
                 f"{member.name} cannot be replaced now: the cluster is down, and cannot start without it.",
-                "A majority of the members must agree to every change of members, and this member still has its data.",
+                "A quorum of the members must agree to every change of members, and this member still has its data.",
                 Remedy("Start the cluster first:", Command("up")),
                 "I2",
                 members=(member.name,),
@@ -300,7 +300,7 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         else:
             elsewhere: Advice = Remedy(
                 "Replace it on another host:",
-                Command("member replace {} --host HOST", member.name),
+                Command("member replace {} HOST", member.name),
                 "Or accept",
             )
             if not inputs.wanted.abilities.needs_host:

@@ -167,7 +167,7 @@ def user_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refu
                 f"{title} cannot be reached, so authentication is not enabled now.",
                 f"{found.why}\nWithout a user, etcd would reject it.",
                 found.remedy
-                or "Start its host. If the program is no longer used, remove it from `consumers` in the cluster file.",
+                or "Start its host. If the consumer is no longer used, remove it from `consumers` in the cluster file.",
             )
 
 
@@ -181,7 +181,7 @@ def unknown_user_refusals(auth: AuthSpec, observed: AuthObservation) -> Iterator
     if others:
         yield Refusal(
             f"The cluster has users that the cluster file does not list: {listed(tuple(map(quoted, others)))}.",
-            "To manage users with `auth`, etcdpilot would remove them, and the programs that use them would lose access.",
+            "To manage users with `auth`, etcdpilot would remove them, and the clients that use them would lose access.",
             Remedy(
                 "Add them to `auth` in the cluster file. To remove one that is not needed:",
                 removal(others),
@@ -202,7 +202,7 @@ def unknown_password_refusals(
     if names := tuple(name for name in observed.unknown_passwords if name in needs):
         yield Refusal(
             f"This machine does not have the password of {listed(tuple(map(quoted, names)))}.",
-            f"{needs[names[0]]}. A new one would lock out the programs that use the present one.",
+            f"{needs[names[0]]}. A new one would lock out the clients that use the present one.",
             way_to_password(names),
         )
 
@@ -236,8 +236,8 @@ def operator_refusals(
 def release_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
     if wanted.version in WITHOUT_MEMBER_LIST:
         yield Refusal(
-            f"Programs could not work with etcd {wanted.version} once authentication is enabled.",
-            "This release shows the member list only to root, and programs such as Patroni need it.",
+            f"Clients could not work with etcd {wanted.version} once authentication is enabled.",
+            "This release shows the member list only to root, and clients such as Patroni need it.",
             Remedy("Upgrade to a newer release first:", Command("upgrade VERSION")),
         )
 
@@ -277,7 +277,7 @@ def password_warnings(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[
         )
     elif changed:
         yield (
-            f"The password of {listed(changed)} is set again. If it differs from the present one, programs cannot log in "
+            f"The password of {listed(changed)} is set again. If it differs from the present one, clients cannot log in "
             "until they have it. Those under `consumers` get it in this run, right after the change."
         )
 
@@ -301,11 +301,11 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advi
             yield "Without TLS, the passwords of users can be read on the network."
         names = tuple(user.name for user in wanted.auth.users)
         who = f"the users {listed((ROOT, *names))}" if names else "the user root"
-        yield f"From now on, only {who} can use the cluster. All other programs lose their access."
+        yield f"From now on, only {who} can use the cluster. All other clients lose their access."
     takes_access = any(Trait.TAKES_ACCESS in step.traits for step in steps)
     if inputs.has_formed and wanted.auth.enabled and takes_access:
         yield (
-            "Programs that lose their access still receive changes of the keys that they watch, because etcd "
+            "Clients that lose their access still receive changes of the keys that they watch, because etcd "
             "checks this only when a watch begins. To end these watches, run "
             + Command("restart")
             + " afterwards."
