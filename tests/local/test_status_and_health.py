@@ -130,6 +130,8 @@ def test_status_says_why_a_member_does_not_answer(folder: Folder, cluster: Local
         "raft_term",
         "raft_index",
         "applied_index",
+        "lag",
+        "db_size_quota",
     )
     has_shape(row, MEMBER, nullable=(*unknown, "certificate_expires"))
     assert (row["name"], row["state"], row["version"], row["is_leader"]) == (

@@ -7,6 +7,7 @@ import os
 import sys
 from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
+from itertools import pairwise
 
 from etcdpilot.cli.main import run_command
 from tests.simulation import folder
@@ -38,7 +39,7 @@ class Keyboard:
         question = self.screen.getvalue().rpartition("\n")[2]
         answer = CLUSTER if "name of the cluster" in question else "y"
         if "address of the host" in question:
-            answer = sys.argv[sys.argv.index("--only-host") + 1]
+            answer = next(x for option, x in pairwise(sys.argv) if option.endswith("-host"))
         self.screen.write(f"{answer}\n")
         return f"{answer}\n"
 

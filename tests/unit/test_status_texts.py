@@ -12,7 +12,7 @@ from etcdpilot.applying.health import prove
 from etcdpilot.applying.services import copied_text
 from etcdpilot.console.plans import ProgressPrinter
 from etcdpilot.console.progress import ProgressDisplay
-from etcdpilot.console.status import findings_text, status_text, summary
+from etcdpilot.console.status import findings_text, members_table, status_text, summary
 from etcdpilot.console.text import wrapped
 from etcdpilot.etcd.errors import Failure
 from etcdpilot.model.advice import Command
@@ -22,13 +22,13 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.events import Waiting
 from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.progress import DownloadProgress, listener, reported
-from etcdpilot.model.reports.status import Backups, MissingSchedule
+from etcdpilot.model.reports.status import Backups, MemberRow, MissingSchedule
 from etcdpilot.model.spec.cluster import Roster, RosterEntry
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.observing.members import SILENT
-from etcdpilot.observing.status import status_of
+from etcdpilot.observing.status import status_of, with_lag
 from tests.doubles.simulated_members import simulated_status
 
 ROSTER = Roster("dev", (RosterEntry("etcd-0", ("http://a:2380",), ("http://a:2379",)),))
@@ -196,3 +196,16 @@ def test_long_messages_are_wrapped_only_on_a_terminal_and_commands_never(
         "  five",
         "    etcdpilot a command that is long",
     ]
+
+
+def test_the_table_shows_lag_and_quota_use_and_versions_only_if_they_differ() -> None:
+    def row(name: str, applied: int | None, version: str = "3.6.16") -> MemberRow:
+        urls = ("https://10.0.1.10:2379",)
+        sizes = {"db_size": 300 << 20, "db_size_quota": 1 << 30} if applied else {}
+        return MemberRow(name, "1", "voting", urls, urls, version, applied_index=applied, **sizes)
+
+    rows = with_lag((row("a", 100), row("b", 60), row("c", 101), row("d", None)), "a")
+    head, *lines = members_table(rows).splitlines()
+    assert [line.split()[2] for line in lines] == ["0", "40", "0", "-"]
+    assert "29%" in lines[0] and "VERSION" not in head and max(map(len, lines)) <= 80
+    assert "3.5.35" in members_table((*rows, row("e", 100, "3.5.35")))
