@@ -54,9 +54,9 @@ def arguments_of(user, command, pick):
         case "member remove" | "member move-leader":
             return name
         case "member replace":
-            return f"{name} --host {spare[0]}" if option % 2 else name
+            return f"{name} {spare[0]}" if option % 2 else name
         case "member update":
-            return f"{name} --host {spare[0] if option == 3 else one_of(members, pick)['host']}"
+            return f"{name} {spare[0] if option == 3 else one_of(members, pick)['host']}"
         case "migrate":
             staying = [each["host"] for each in members[:option]]
             return " ".join(f"--to {host}" for host in (*staying, *spare)[:3])

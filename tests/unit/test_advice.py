@@ -36,7 +36,7 @@ REPLACE = Command("member replace {} HOST", "m1")
         ("Run " + Command("apply") + " again.", "Run `etcdpilot apply -f my.yaml` again."),
         (
             "Replace it: " + REPLACE,
-            "Replace it: etcdpilot member replace m1 -f my.yaml --host HOST",
+            "Replace it: etcdpilot member replace m1 HOST -f my.yaml",
         ),
         (Remedy(Command("ctl -- get -f")), "    etcdpilot ctl -f my.yaml -- get -f"),
         (
@@ -87,8 +87,8 @@ def test_json_has_each_command_as_a_line_and_as_arguments():
     advice = Remedy("Either:", REPLACE, "Or:", Command("kv export / > keys"))
     first, second = remedy_fields(advice, Selection("a b"))["commands"]
     assert first == {
-        "line": "etcdpilot member replace m1 -f 'a b' --host HOST",
-        "argv": ["etcdpilot", "member", "replace", "m1", "-f", "a b", "--host", "HOST"],
+        "line": "etcdpilot member replace m1 HOST -f 'a b'",
+        "argv": ["etcdpilot", "member", "replace", "m1", "HOST", "-f", "a b"],
         "placeholders": ["HOST"],
     }
     assert second["argv"] is None  # it needs a shell

@@ -170,7 +170,7 @@ def test_a_plan_gives_each_reason_once() -> None:
 def test_a_plan_shows_the_quorum_only_after_steps_that_change_it() -> None:
     plan = plan_for(RestartMember("a", "x"), RemoveMember("c", "7", "y"))
     lines = plan_text(plan).splitlines()
-    assert [line for line in lines if "tolerated" in line] == [
+    assert [line for line in lines if "voters answer" in line] == [
         "prod: 2 steps    now 3 of 3 voters answer, 1 failure is tolerated",
         "     → 2 of 2 voters answer, one more failure stops writes",
     ]

@@ -133,7 +133,7 @@ def test_a_restore_says_how_to_free_hosts_that_the_cluster_file_has_exchanged() 
     wanted = replace(inputs.wanted, before=(replace(a, host="old-host"), b))
     warnings = restore_plan(replace(inputs, wanted=wanted), cluster.restore).warnings
     (advice,) = (each for each in warnings if "etcdpilot destroy" in each)
-    assert str(advice).endswith("--host old-host")
+    assert str(advice).endswith("--only-host old-host")
 
     back = (ReturnedMember(earlier("a"), "1f"),)
     (finding,) = returned_members(ClusterEvidence("dev", inputs.now, (), NOT_ASKED, returned=back))

@@ -61,7 +61,9 @@ class DashboardAction:
         """The command that does the same."""
         match self.do:
             case "replace":
-                return Command("member replace {}", self.member).option("--host", self.host)
+                return Command(
+                    "member replace {} {}", self.member, [self.host] if self.host else []
+                )
             case "remove":
                 return Command("member remove {}", self.member)
             case "move-leader":
