@@ -83,6 +83,10 @@ def arguments_of(user, command, pick):
             lost = (each for each in members if not user.world.machines[each["host"]].is_on)
             return " ".join(f"--lost {each['name']}" for each in lost)
         case "pki rotate-ca":
+            if site.variant.tls == "signer" and not StateFolder(site.state).rotation():
+                user.say("writes another outside signer into the cluster file")
+                with site.editing() as document:
+                    document["tls"]["signer"] = site.new_signer(f"vault-{user.world.number()}")
             return "--until trusted" if option == 3 else ""
         case "pki rescue":
             return "--new-ca" if option % 2 else ""

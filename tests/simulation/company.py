@@ -1,6 +1,7 @@
 """What the user does without etcdpilot: issue certificates, and run etcd by hand."""
 
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import trustme
 from cryptography import x509
@@ -45,7 +46,15 @@ def sign(authority, request):
         [each for each in asked.extensions if each.oid == x509.OID_SUBJECT_ALTERNATIVE_NAME],
     ).add_extension(x509.ExtendedKeyUsage([x509.OID_SERVER_AUTH, x509.OID_CLIENT_AUTH]), False)
     key = serialization.load_pem_private_key(authority[1], None)
-    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+    signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
+    signed = builder.add_extension(signer, False).sign(key, hashes.SHA256())
+    return signed.public_bytes(serialization.Encoding.PEM)
+
+
+def run_signer(command, words, request):
+    """The outside signer `[sign, NAME]` has its CA in NAME.crt and NAME.key."""
+    files = (Path(command.folder, f"{words[1]}.{each}") for each in ("crt", "key"))
+    return sign([each.read_bytes() for each in files], request)
 
 
 def install(machine, authority, pair):

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from tests.simulation import in_pods
 from tests.simulation.commands import CHANGING, LOOKING, OF_EXTERNAL_CLUSTERS
 from tests.simulation.second_machine import COPIES
-from tests.simulation.variants import Variant, draw_variant, perhaps_in_pods
+from tests.simulation.variants import Variant, draw_variant, perhaps_in_pods, perhaps_with_signer
 
 # Each is followed by `apply`.
 EDITS = {
@@ -44,6 +44,7 @@ MOMENTS = {
 # With other sources of certificates, these are refused, and drawn less often.
 CERTIFICATE_COMMANDS = {
     "own": ("pki renew", "pki rotate-ca", "pki rescue", "pki client", "pki status"),
+    "signer": ("pki renew", "pki rotate-ca", "pki rescue", "pki client", "pki status"),
     "requested": ("pki request", "pki import"),
 }
 DURING_COMMANDS = ("stop", "lose", "reboot", "return")
@@ -72,7 +73,7 @@ class Sequence:
 
 def draw(seed, *, only_pods=False, second=False):
     chance = random.Random(seed)
-    variant = perhaps_in_pods(draw_variant(chance), seed)
+    variant = perhaps_with_signer(perhaps_in_pods(draw_variant(chance), seed), seed)
     if only_pods:
         tls = "off" if variant.tls == "off" else "own"
         selection = variant.selection.replace("--endpoints", "-f")

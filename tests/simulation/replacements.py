@@ -23,6 +23,7 @@ import time_machine
 from cryptography.hazmat.primitives.kdf import scrypt
 
 import etcdpilot
+from etcdpilot.applying import outside_signer
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.kube import forwarding, opening
@@ -40,6 +41,7 @@ from etcdpilot.rendering import marker, running
 from etcdpilot.state import lease
 from etcdpilot.state.declaring import Stored
 from etcdpilot.workflows import asking, backups, cluster_file
+from tests.simulation import company
 from tests.simulation.world.connection import MemoryConnection
 from tests.simulation.world.host import MemoryHost, NotSimulated, start_evidence_of
 from tests.simulation.world.kubernetes.api import MemoryKube
@@ -124,6 +126,7 @@ def of_etcdpilot(stage):
         backups.restore_as_test: lambda *_: asyncio.sleep(
             0, SimpleNamespace(holds=True, seconds=0)
         ),
+        outside_signer.run_signer: company.run_signer,
         consumers.files_here: lambda: iter(()),
         consumers.is_here: lambda host: False,
         own_machine.find_own_etcds: lambda: (),

@@ -113,7 +113,7 @@ def catch_up(user, first, old, refusal):
     if not is_newest:
         return False
     user.say("pulls the cluster file")
-    if "state import FILE" in refusal.text and (done := user.type(f"state import {export}")).code:
+    if "state of" in refusal.text and (done := user.type(f"state import {export}")).code:
         raise Failure(f"The advised import fails: {done.text.splitlines()[0]}")
     if OUTDATED.search(user.type("plan").text):
         raise Failure(f"With {old} outdated, the advice does not help to catch up.")

@@ -107,6 +107,10 @@ def filled_in(user, words):
     match words:
         case ("restore", "FILE", *rest):
             return ("restore", "latest", *rest)
+        case ("state", "take-over", *_) if (
+            user.site.variant.in_pods and user.site.variant.tls == "off"
+        ):
+            return tuple(f"{user.site.home}/recovery.key" if x == "FILE" else x for x in words)
         case ("pki", "import", *rest):
             others = (word for word in rest if word not in ("--ca", "CA.crt", "FILE", "FILES…"))
             return ("pki", "import", *user.site.signed_files, *others)

@@ -133,6 +133,14 @@ class Site:
             (pki / f"{name}.key").write_bytes(key)
             (pki / f"{name}.key").chmod(0o600)
 
+    def new_signer(self, name, authority=None):
+        """The section of the cluster file for an outside signer, by default with a new CA."""
+        for ending, content in zip(
+            ("crt", "key"), authority or company.new_authority(), strict=True
+        ):
+            (self.file.parent / f"{name}.{ending}").write_bytes(content)
+        return {"cert": f"{name}.crt", "command": ["sign", name]}
+
     @property
     def signed_files(self):
         """The arguments of `pki import`."""
@@ -197,6 +205,8 @@ class Site:
             "given": {"given": given},
             "requested": {"certificates": "requested"},
         }
+        if self.variant.tls == "signer":
+            tls["signer"] = {"signer": self.new_signer("vault"), "subject": {"CN": "member"}}
         members = [{"name": name, "host": host} for name, host in self.first_members.items()]
         document = {
             "name": CLUSTER,

@@ -18,6 +18,7 @@ TLS = {
 class Variant:
     origin: str = "built"  # adopted: built by hand, then `adopt`; external: never adopted
     tls: str = "own"  # off; given: the user provides the certificates; requested: signs them
+    # signer: a command of the user signs
     auth: bool = False
     consumers: bool = False
     members: int = 3
@@ -47,6 +48,14 @@ def perhaps_in_pods(variant, seed):
     is_possible = variant.origin == "built" and not variant.has_outside_ca
     if is_possible and random.Random(f"pods {seed}").random() < 1 / 3:
         return replace(variant, in_pods=True, consumers=False)
+    return variant
+
+
+def perhaps_with_signer(variant, seed):
+    """A fifth of the clusters on hosts that etcdpilot would build with its own CAs."""
+    is_possible = (variant.origin, variant.tls, variant.in_pods) == ("built", "own", False)
+    if is_possible and random.Random(f"signer {seed}").random() < 1 / 5:
+        return replace(variant, tls="signer")
     return variant
 
 

@@ -247,6 +247,18 @@ OTHER_WAYS: list[tuple[Path, Any]] = [
     (
         ("tls",),
         {
+            "signer": {
+                "cert": "ca/clients.pem",
+                "command": ["vault", "write", "-field=certificate", "csr=-", "ttl={seconds}"],
+                "timeout": "10s",
+                "peers": {"cert": "ca/peers.pem", "command": ["./sign"], "timeout": "1m"},
+            }
+        },
+    ),
+    (("tls",), {"signer": {"cert": "a.pem", "key": "a.key", "peers": {"cert": "b", "key": "c"}}}),
+    (
+        ("tls",),
+        {
             "given": {
                 "server-cert": "pki/server.crt",
                 "server-key": "pki/server.key",
@@ -469,7 +481,8 @@ def names_local_file(path: Path) -> bool:
     """Whether the value is the path of a file on this machine. Such a path may contain `..`."""
     match path:
         case (
-            ("tls", "given" | "signer", _)
+            ("tls", "given", _)
+            | ("tls", "signer", *_, "cert" | "key")
             | (*_, "ssh", "identity")
             | ("backup", *_, "credentials-file" | "ca-file")
             | ("adopted", "ca-key-file")

@@ -85,6 +85,7 @@ def test_a_misspelt_key_is_named_with_the_right_one():
         ({"etcd": {"version": "3.6.16", "source": {"directory": "."}}}, "etcd.source"),
         ({"bootstrap": {"discovery": {"url": "https://example.com"}}}, "bootstrap"),
         ({"tls": {"signer": {"cert": "a", "key": "b"}}}, "tls.signer"),
+        ({"tls": {"signer": {"cert": "a", "command": ["id"]}}}, "tls.signer"),
         ({"tls": {"given": {}}}, "tls.given"),
         ({"tls": {"authority-passphrase": True}}, "tls.authority-passphrase"),
         ({"upkeep": {"notify": {"command": "true"}}}, "upkeep.notify"),

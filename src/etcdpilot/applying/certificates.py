@@ -8,11 +8,20 @@ import hashlib
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying.client_files import follow_trust
-from etcdpilot.applying.signing import kept_key, opened, seal, signer_pair
+from etcdpilot.applying.signing import (
+    Issue,
+    SignerChanged,
+    issuing,
+    kept_key,
+    opened,
+    seal,
+    signer_pair,
+)
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.reading import UnreadableFile, read_bytes
 from etcdpilot.model.errors import SpecError, StalePlanError
@@ -30,7 +39,7 @@ from etcdpilot.model.spec.files import (
     ProvidedFile,
     Text,
 )
-from etcdpilot.model.spec.given import GivenFiles
+from etcdpilot.model.spec.given import KEY_IS_OUTSIDE, GivenFiles
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.steps import WriteFiles
@@ -70,7 +79,7 @@ def make_missing(
     from etcdpilot.pki.authority import make_authority
 
     for name in names:
-        if signer := wanted.tls.issuer.provided_authority:
+        if signer := wanted.tls.issuer.signer_of(name):
             state.write_pair(AUTHORITIES.pair(name), signer_pair(signer, wanted))
         elif state.authority(name) is None:
             made = make_authority(authority_spec(name, wanted), now)
@@ -88,12 +97,15 @@ def write_operator(wanted: ClusterSpec, state: LockedState, now: datetime) -> No
 
 
 def new_operator(wanted: ClusterSpec, state: StateFolder, now: datetime) -> tuple[KeptPair, str]:
-    from etcdpilot.pki.authority import issue
-
     name = client_authority(wanted)
-    operator = issue(load(name, state), operator_spec(wanted), now)
-    pair = KeptPair(operator.certificate_pem.decode(), operator.key_pem.decode())
-    return pair, "".join(each.certificate for each in trusted(state, name))
+    authorities = "".join(each.certificate for each in trusted(state, name))
+    try:
+        operator = issuer_of(name, wanted, state)(operator_spec(wanted), now)
+    except SignerChanged:  # in the first phase of the rotation to another one
+        if state.rotation() is None or (present := state.operator()) is None:
+            raise
+        return present, authorities
+    return KeptPair(operator.certificate_pem.decode(), operator.key_pem.decode()), authorities
 
 
 def authority_spec(name: str, wanted: ClusterSpec) -> AuthoritySpec:
@@ -116,13 +128,25 @@ def operator_spec(wanted: ClusterSpec) -> CertificateSpec:
     )
 
 
-def load(name: str, state: StateFolder) -> Authority:
-    """The authority with its key. KeyError if it is missing, SpecError if it is damaged."""
+def issuer_of(name: str, wanted: ClusterSpec, state: StateFolder) -> Issue:
+    """KeyError if the authority is missing, SpecError if it is damaged or nothing signs for it."""
+    from etcdpilot.pki.authority import issue
+
+    authority, pair = load(name, state), state.authority(name)
+    assert pair is not None
+    return partial(issue, authority) if authority else issuing(name, pair, wanted)
+
+
+def load(name: str, state: StateFolder) -> Authority | None:
+    """The authority with its key; None if an outside signer has that. KeyError if it is missing,
+    SpecError if it is damaged."""
     from etcdpilot.pki.authority import load_authority
 
     pair = state.authority(name)
     if pair is None:
         raise KeyError(name)
+    if pair.key == KEY_IS_OUTSIDE:
+        return None
     passphrase = opened(pair)
     try:
         return load_authority(pair.certificate.encode(), pair.key.encode(), passphrase)
@@ -161,9 +185,7 @@ def files_of(
 
 
 def issue_leaf(spec: CertificateSpec, context: StepContext) -> Issued:
-    from etcdpilot.pki.authority import issue
-
-    return issue(load(spec.authority, context.state), spec, context.clock.now())
+    return issuer_of(spec.authority, context.wanted, context.state)(spec, context.clock.now())
 
 
 def fingerprint_and_hash(leaf: Issued) -> tuple[str, str]:

@@ -9,7 +9,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.certificates import load
+from etcdpilot.applying.certificates import issuer_of
 from etcdpilot.applying.client_files import (
     NewFile,
     issued_certificate,
@@ -35,6 +35,7 @@ from etcdpilot.state.records import CLIENT_CA
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
+    from etcdpilot.applying.signing import Issue
     from etcdpilot.model.steps.consumer_steps import RenewClients
 
 
@@ -42,7 +43,6 @@ def issue_client(
     wanted: ClusterSpec, state: LockedState, options: ClientOptions, now: datetime
 ) -> IssuedClient:
     """Record the certificate, then write three files, the key first."""
-    from etcdpilot.pki.authority import issue
     from etcdpilot.pki.reading import read_certificate
 
     before = issued_to(state, options.name, options.directory)
@@ -51,7 +51,7 @@ def issue_client(
     owner = options.owner or owner_of(before)
     replaced = issued_certificate(before, options.certificate)
     others = kept_authorities(options, state, renews=before is not None)
-    issued = issue(signer(wanted, state), specification(wanted, options), now)
+    issued = signer(wanted, state)(specification(wanted, options), now)
     facts = read_certificate(issued.certificate_pem)
     client = IssuedClient(
         name=options.name,
@@ -152,7 +152,7 @@ def specification(wanted: ClusterSpec, options: ClientOptions) -> CertificateSpe
         ) from error
 
 
-def signer(wanted: ClusterSpec, state: StateFolder):  # type: ignore[no-untyped-def]
+def signer(wanted: ClusterSpec, state: StateFolder) -> Issue:
     if not wanted.encrypted:
         raise SpecError(f"{wanted.name} has no certificates: tls.mode is off.")
     if not wanted.tls.issuer.issues_here:
@@ -161,7 +161,7 @@ def signer(wanted: ClusterSpec, state: StateFolder):  # type: ignore[no-untyped-
             remedy="Request a client certificate from the authority that signs them.",
         )
     try:
-        return load(client_authority(wanted), state)
+        return issuer_of(client_authority(wanted), wanted, state)
     except KeyError:
         raise SpecError(
             f"No certificate authority of {wanted.name} was found.",

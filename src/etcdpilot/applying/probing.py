@@ -6,13 +6,15 @@ before it is added, and every voter's host makes a handshake with it, and the ot
 
 from __future__ import annotations
 
+import asyncio
 import tempfile
-from collections.abc import AsyncIterator, Iterator
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.signing import PROBE_LIFETIME
 from etcdpilot.etcd.cluster_connection import speaks_tls
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.gathering import gather_all
@@ -45,6 +47,7 @@ class Way:
     of: str
     to: str
     url: str
+    shown: ClientPair | None = None  # a certificate like that of `of`
 
     @property
     def place(self) -> MemberUrl:
@@ -53,10 +56,20 @@ class Way:
 
 async def probe(step: ProbePeer, context: StepContext) -> AsyncIterator[str]:
     """Check the connections between the new member and every voter, in both directions."""
-    there = [Way(name, step.member, url) for name, _ in step.voters for url in step.peer_urls]
-    back = [Way(step.member, name, url) for name, urls in step.voters for url in urls]
-    async with context.driver(step.member).listening(peer_options(step.member, context)):
-        await until_it_listens(step, context)
+    names = (step.member, *(name for name, _ in step.voters))
+    async with AsyncExitStack() as held:
+        folder = Path(held.enter_context(tempfile.TemporaryDirectory(prefix="etcdpilot-")))
+        # Before any deadline begins, because an outside signer may be slow.
+        shown = {x: await asyncio.to_thread(identity, x, folder, context) for x in names}
+        there = [
+            Way(x, step.member, url, shown[x]) for x, _ in step.voters for url in step.peer_urls
+        ]
+        back = [
+            Way(step.member, x, url, shown[step.member]) for x, urls in step.voters for url in urls
+        ]
+        options = peer_options(step.member, context)
+        await held.enter_async_context(context.driver(step.member).listening(options))
+        await until_it_listens(step, shown[step.member], context)
         try:
             unknown = await gather_all(*(walk(way, context) for way in (*there, *back)))
         except HostFailed as error:
@@ -86,10 +99,10 @@ def peer_options(name: str, context: StepContext) -> dict[str, str]:
     return own | more
 
 
-async def until_it_listens(step: ProbePeer, context: StepContext) -> None:
+async def until_it_listens(step: ProbePeer, shown: ClientPair | None, context: StepContext) -> None:
     """Checked from its own host. If the port or the certificates are wrong, the listener ends."""
     deadline = context.clock.monotonic() + PATIENCE
-    own = Way(step.member, step.member, own_url(step, context))
+    own = Way(step.member, step.member, own_url(step, context), shown)
     while (await shake(own, context, deadline)).outcome in PASSING:
         if context.clock.monotonic() > deadline:
             return
@@ -138,10 +151,8 @@ async def shake(way: Way, context: StepContext, deadline: float) -> Handshake:
     place, url = way.place, await context.driver(way.of).route_to(way.place)
     if context.wanted.encrypted and not trusted(context):
         return await only_reach(url)
-    with identity(way.of, context) as shown:
-        return await shake_hands(
-            HandshakeTarget(url, trusted(context), shown, server_name=place.host), within=within
-        )
+    target = HandshakeTarget(url, trusted(context), way.shown, server_name=place.host)
+    return await shake_hands(target, within=within)
 
 
 async def only_reach(url: str) -> Handshake:
@@ -155,26 +166,23 @@ def trusted(context: StepContext) -> bytes:
     return kept.certificate.encode() if kept else b""
 
 
-@contextmanager
-def identity(name: str, context: StepContext) -> Iterator[ClientPair | None]:
+def identity(name: str, folder: Path, context: StepContext) -> ClientPair | None:
     """A temporary certificate with the same content as the member's, or None without the CA key."""
-    from etcdpilot.applying.certificates import load
+    from etcdpilot.applying.certificates import issuer_of
 
-    if not context.wanted.encrypted or name not in context.wanted.names:
-        yield None
-        return
-    from etcdpilot.pki.authority import issue
-
-    with tempfile.TemporaryDirectory(prefix="etcdpilot-") as folder:
-        shown = None
-        with suppress(KeyError):
-            spec = peer_certificate(context.wanted, context.wanted.member(name))
-            made = issue(load(spec.authority, context.state), spec, context.clock.now())
-            shown = ClientPair(Path(folder) / "peer.crt", Path(folder) / "peer.key")
-            shown.certificate.write_bytes(made.certificate_pem)
-            shown.key.touch(mode=0o600)
-            shown.key.write_bytes(made.key_pem)
-        yield shown
+    wanted = context.wanted
+    if not wanted.encrypted or name not in wanted.names:
+        return None
+    spec = replace(peer_certificate(wanted, wanted.member(name)), lifetime=PROBE_LIFETIME)
+    try:
+        made = issuer_of(spec.authority, wanted, context.state)(spec, context.clock.now())
+    except KeyError:
+        return None
+    shown = ClientPair(folder / f"{name}.crt", folder / f"{name}.key")
+    shown.certificate.write_bytes(made.certificate_pem)
+    shown.key.touch(mode=0o600)
+    shown.key.write_bytes(made.key_pem)
+    return shown
 
 
 def barred(way: Way, context: StepContext, why: str) -> HostFailed:

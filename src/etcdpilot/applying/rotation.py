@@ -78,7 +78,7 @@ def make_next(names: Iterable[str], wanted: ClusterSpec, state: LockedState, now
 
     for name in names:
         if not state.has(NEXT_AUTHORITIES.pair(name)):
-            if signer := wanted.tls.issuer.provided_authority:
+            if signer := wanted.tls.issuer.signer_of(name):
                 pair = signer_pair(signer, wanted)
             else:
                 made = make_authority(authority_spec(name, wanted), now)

@@ -10,11 +10,10 @@ import asyncio
 import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
-from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.signing import opened
+from etcdpilot.applying.signing import PROBE_LIFETIME, SignerChanged, issuing
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
@@ -25,14 +24,14 @@ from etcdpilot.observing.handshake import ClientPair, HandshakeTarget, shake_han
 from etcdpilot.observing.recorded_state import authority, trusted
 from etcdpilot.rendering.certificate_files import client_authority, peer_authority
 from etcdpilot.rendering.security import tls_options
-from etcdpilot.state.declaring import Family, PairRecords
+from etcdpilot.state.declaring import Family
+from etcdpilot.state.records import NEXT_AUTHORITIES
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
 
 DEADLINE = 20.0
 NO_WAY = (HandshakeOutcome.REFUSED, HandshakeOutcome.UNREACHABLE, HandshakeOutcome.TIMEOUT)
-PROBE_LIFETIME = timedelta(minutes=10)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,10 +107,12 @@ async def meet_all(place: Family | None, context: StepContext) -> list[tuple[Lis
         wanted = [
             each
             for each in listeners(context)
-            if place is None or can_sign(place.pair(each.authority), context)
+            if place is None or can_sign(place, each.authority, context)
         ]
-        shown = {
-            (each.role, each.visitor): probe(place, each, Path(folder), context) for each in wanted
+        visitors = {(each.role, each.visitor): each for each in wanted}
+        shown = {  # in a thread, because an outside signer may be slow
+            key: await asyncio.to_thread(probe, place, each, Path(folder), context)
+            for key, each in visitors.items()
         }
         targets = [
             HandshakeTarget(
@@ -131,15 +132,21 @@ async def meet_all(place: Family | None, context: StepContext) -> list[tuple[Lis
     ]
 
 
-def can_sign(place: PairRecords, context: StepContext) -> bool:
-    """Whether the authority exists and has not expired."""
+def can_sign(place: Family, name: str, context: StepContext) -> bool:
+    """Whether the authority exists and has not expired. Not an old one whose outside signer is
+    gone, or that a rescue has taken from the same signer again."""
     from etcdpilot.pki.reading import read_certificate
 
-    pair = context.state.pair(place)
-    return (
-        pair is not None
-        and read_certificate(pair.certificate.encode()).not_after > context.clock.now()
-    )
+    pair, new = (context.state.pair(each.pair(name)) for each in (place, NEXT_AUTHORITIES))
+    if pair is None or (place is not NEXT_AUTHORITIES and pair == new):
+        return False
+    try:
+        issuing(name, pair, context.wanted)
+    except SignerChanged:
+        if place is NEXT_AUTHORITIES:
+            raise
+        return False
+    return read_certificate(pair.certificate.encode()).not_after > context.clock.now()
 
 
 def listeners(context: StepContext) -> Iterator[Listener]:
@@ -180,15 +187,12 @@ def probe(
     peer listener would compare with our address."""
     if place is None:
         return None
-    from etcdpilot.pki.authority import issue, load_authority
-
     pair = context.state.pair(place.pair(listener.authority))
     assert pair is not None
     spec = CertificateSpec.of_client(
         listener.visitor, authority=listener.authority, lifetime=PROBE_LIFETIME
     )
-    signer = load_authority(pair.certificate.encode(), pair.key.encode(), opened(pair))
-    issued = issue(signer, spec, context.clock.now())
+    issued = issuing(listener.authority, pair, context.wanted)(spec, context.clock.now())
     stem = f"{listener.role}-{listener.visitor}"
     identity = ClientPair(folder / f"{stem}.crt", folder / f"{stem}.key")
     for path, data in (

@@ -34,7 +34,7 @@ from etcdpilot.model.spec.cluster import (
     TlsSpec,
     Wheel,
 )
-from etcdpilot.model.spec.given import GivenFiles, Signer
+from etcdpilot.model.spec.given import GivenFiles, Signer, SigningCommand
 from etcdpilot.model.spec.issuers import (
     Issuer,
     given_issuer,
@@ -215,4 +215,12 @@ def issuer(resolved: Document) -> Issuer:
         return given_issuer(GivenFiles(**section["given"]))
     if section["installed"]:
         return installed_issuer()
-    return own_issuer(Signer(**section["signer"]) if section["signer"] else None)
+    return own_issuer(signer_of(section["signer"]))
+
+
+def signer_of(section: dict[str, Any] | None) -> Signer | None:
+    if section is None:
+        return None
+    given = section["command"]
+    command = given and SigningCommand(tuple(given["words"]), given["folder"], given["seconds"])
+    return Signer(section["certificate"], section["key"], command, signer_of(section["peers"]))

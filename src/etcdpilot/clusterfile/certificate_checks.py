@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.defaults import Document
 from etcdpilot.clusterfile.report import Path, Report
+from etcdpilot.clusterfile.signers import SignerSection
 from etcdpilot.model.advice import mention
 
 TLS: Path = ("tls",)
@@ -85,11 +86,27 @@ def conflicting_settings(
             f"can only be `installed` for a cluster that {mention('adopt')} has described; remove it, or write "
             "another value",
         )
-    if tls.signer and tls.authorities == "separate":
+    if tls.signer:
+        yield from conflicts_of_signer(tls, tls.signer)
+
+
+def conflicts_of_signer(
+    tls: schema.TlsSection, signer: SignerSection
+) -> Iterator[tuple[Path, str]]:
+    if tls.authorities == "separate" and not signer.peers:
         yield (
             (*TLS, "authorities"),
-            "the same signer signs for peers and clients; write single, or remove it",
+            "the same signer signs for peers and clients; write single, or add signer.peers",
         )
+    if tls.authorities == "single" and signer.peers:
+        yield (*TLS, "signer", "peers"), "is a second CA, but this file says `authorities: single`"
+    for path, each in (((*TLS, "signer"), signer), ((*TLS, "signer", "peers"), signer.peers)):
+        if each is not None and (each.key is None) == (each.command is None):
+            yield path, "needs either key or command; write one of the two"
+        elif each is not None and each.key and each.timeout:
+            yield (*path, "timeout"), "can only be used with command; remove it"
+        elif each is not None and each.command and tls.authority_passphrase:
+            yield (*path, "command"), "leaves no key to encrypt; remove authority-passphrase"
 
 
 def check_given(given: schema.GivenSection, document: Document, report: Report) -> None:

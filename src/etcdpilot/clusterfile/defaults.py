@@ -17,6 +17,7 @@ from etcdpilot.clusterfile.kubeadm import with_kubeadm_defaults
 from etcdpilot.clusterfile.logins import absolute_path as absolute_path
 from etcdpilot.clusterfile.logins import fill_ssh
 from etcdpilot.clusterfile.pod_members import use_pods
+from etcdpilot.clusterfile.signers import fill_signer
 from etcdpilot.clusterfile.upkeep import fill_upkeep
 from etcdpilot.libs.identifiers import plain_hex
 from etcdpilot.model.addresses import bracketed, is_address
@@ -177,7 +178,9 @@ def fill_bootstrap(bootstrap: schema.BootstrapSection, folder: str) -> Document:
 def fill_tls(tls: schema.TlsSection, cluster: str, folder: str) -> Document:
     subject = tls.subject or schema.SubjectSection()
     lifetime = tls.lifetime or schema.LifetimeSection()
-    single = tls.authorities == "single" or (tls.signer is not None and tls.authorities is None)
+    single = tls.authorities == "single" or (
+        tls.signer is not None and not tls.signer.peers and tls.authorities is None
+    )
     files = fill_files(tls.files or schema.TlsFilesSection(), single)
     key = tls.key or "ecdsa-p256"
     return {
@@ -201,12 +204,7 @@ def fill_tls(tls: schema.TlsSection, cluster: str, folder: str) -> Document:
         "clients_may_be_peers": tls.clients_may_be_peers is True,
         "given": fill_given(tls, files, folder),
         "installed": tls.certificates == "installed",
-        "signer": {
-            "certificate": absolute_path(folder, tls.signer.cert),
-            "key": absolute_path(folder, tls.signer.key),
-        }
-        if tls.signer
-        else None,
+        "signer": fill_signer(tls.signer, folder, absolute_path),
         "sealed": tls.authority_passphrase is True,
     }
 

@@ -61,6 +61,7 @@ from etcdpilot.clusterfile.sections import (
 )
 from etcdpilot.clusterfile.sections import SshSection as SshSection
 from etcdpilot.clusterfile.sections import hyphened as hyphened
+from etcdpilot.clusterfile.signers import SignerSection
 from etcdpilot.clusterfile.upkeep import UpkeepSection
 
 
@@ -256,13 +257,6 @@ class GivenSection(Section):
         description="Client certificate for etcdpilot itself, preferably with the common name root."
     )
     operator_key: LocalPath = Field(description="Its key.")
-
-
-class SignerSection(Section):
-    """Your own authority, often an intermediate one. Its key never leaves this machine."""
-
-    cert: LocalPath = Field(description="Its certificate, followed by its chain.")
-    key: LocalPath = Field(description="Its key. It may have a passphrase.")
 
 
 class TlsSection(Section):

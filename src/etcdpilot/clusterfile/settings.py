@@ -13,7 +13,7 @@ from etcdpilot.model.state.generations import Settings
 
 # Hosts record the settings, and messages show them. Of these keys, only a digest is kept.
 MAY_BE_SECRET = re.compile(
-    r"token|bootstrap\.discovery|upkeep\.notify|tls\.signer\.command|.*\.service\.settings"
+    r"token|bootstrap\.discovery|upkeep\.notify|tls\.signer\..*command|.*\.service\.settings"
     r"|.*options\.[^.]*(password|token)[^.]*"
 )
 CREDENTIALS = re.compile(r"://[^/]*@|://.*\?")  # in a URL

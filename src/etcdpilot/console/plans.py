@@ -219,7 +219,8 @@ def first_commands(wanted: ClusterSpec) -> str:
 def built_text(wanted: ClusterSpec, state: Path | str) -> str:
     """The text after the first apply: what to type next, and what to copy to a safe place."""
     lines = [first_commands(wanted)]
-    if wanted.issues_certificates:
+    signers = wanted.tls.issuer.signers
+    if wanted.issues_certificates and not (signers and all(each.command for each in signers)):
         lines += [
             "",
             wrapped("", "Keep a copy of this cluster's CA keys on another machine."),

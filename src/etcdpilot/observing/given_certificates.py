@@ -33,6 +33,7 @@ from etcdpilot.model.spec.given import (
     secret_of,
 )
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.rendering.certificate_files import client_authority, peer_authority
 from etcdpilot.rendering.security import tls_options
 from etcdpilot.state.passphrases import is_sealed
 
@@ -47,7 +48,7 @@ def with_given(
     state directory."""
     given, signer = wanted.tls.issuer.provided_files, wanted.tls.issuer.provided_authority
     if signer is not None and wanted.encrypted:
-        return replace(recorded, given=GivenObservation(signer=look_at_signer(signer, now)))
+        return replace(recorded, given=GivenObservation(signers=look_at_signers(wanted, now)))
     if given is None or not wanted.encrypted:
         return recorded
     observed = look_at_given(wanted, given, root, now)
@@ -284,6 +285,14 @@ def is_wild(host: str) -> bool:
     return is_address(host) and ipaddress.ip_address(host.strip("[]")).is_unspecified
 
 
+def look_at_signers(
+    wanted: ClusterSpec, now: datetime
+) -> tuple[tuple[str, SignerObservation], ...]:
+    names = dict.fromkeys((client_authority(wanted), peer_authority(wanted)))
+    signers = ((name, wanted.tls.issuer.signer_of(name)) for name in names)
+    return tuple((name, look_at_signer(each, now)) for name, each in signers if each)
+
+
 def look_at_signer(signer: Signer, now: datetime) -> SignerObservation:
     """Its certificate, and what is wrong with it or its key. An encrypted key is checked when it
     signs."""
@@ -304,7 +313,8 @@ def look_at_signer(signer: Signer, now: datetime) -> SignerObservation:
         for each in certificates
         for finding in check_authority(each, signer.certificate, IssuedBy.USER, now)
     ]
-    return SignerObservation(own, (*key_findings(signer, own, read(Path(signer.key))), *found))
+    of_key = key_findings(signer, own, read(Path(signer.key))) if signer.key else ()
+    return SignerObservation(own, (*of_key, *found))
 
 
 def key_findings(signer: Signer, own: CertificateFacts, text: bytes | None) -> tuple[Finding, ...]:

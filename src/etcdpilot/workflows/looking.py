@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.given import KEY_IS_OUTSIDE
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.recorded_state import open_connection, remember, remember_identity
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.schedules import apply_schedules_members
 from etcdpilot.workflows.opening import ClusterContext, new_identity
@@ -133,11 +135,20 @@ def with_provided(context: ClusterContext, recorded: RecordedState) -> RecordedS
     on_members = recorded.members_back_up or apply_schedules_members(context.wanted)
     recorded = replace(recorded, members_back_up=on_members)
     issuer = context.wanted.tls.issuer
+    authorities = (
+        replace(each, is_outside=is_outside(context.state, each.name))
+        for each in recorded.authorities
+    )
+    recorded = replace(recorded, authorities=tuple(authorities))
     if not (issuer.provided_files or issuer.provided_authority):
         return recorded
     from etcdpilot.observing.given_certificates import with_given
 
     return with_given(recorded, context.wanted, context.state.root, context.clock.now())
+
+
+def is_outside(state: StateFolder, authority: str) -> bool:
+    return state.read(state.signing_place(authority).key) == KEY_IS_OUTSIDE.encode()
 
 
 def record_member_ids(context: ClusterContext, inputs: PlanningInput) -> PlanningInput:

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 IMPORTED = "imported"  # the folder of the state directory for certificates from `pki import`
 OPERATOR_PAIR = "operator"  # the client certificate of etcdpilot
 SECRET_COPIES = "secret-copies"  # the folder for Secrets of Kubernetes, as CLUSTER/SECRET/KEY
+# What the state has in place of the key of a CA with an outside signer.
+KEY_IS_OUTSIDE = "The command in tls.signer signs for this CA. Its key is not here.\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,11 +83,23 @@ def requested_files(*, one_pair: bool = False) -> GivenFiles:
 
 
 @dataclass(frozen=True, slots=True)
+class SigningCommand:
+    """It runs in `folder`, without a shell, for at most `seconds`."""
+
+    words: tuple[str, ...]
+    folder: str
+    seconds: float
+
+
+@dataclass(frozen=True, slots=True)
 class Signer:
-    """A given authority that signs for this cluster: the paths of its certificate and its key."""
+    """A given authority that signs for this cluster: the path of its certificate, and either that
+    of its key or a command that has the key. `peers`: another one for peer certificates."""
 
     certificate: str
     key: str
+    command: SigningCommand | None = None
+    peers: Signer | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +137,7 @@ class GivenObservation:
     breaks: tuple[
         Finding, ...
     ] = ()  # certificates that would be rejected while the files are replaced
-    signer: SignerObservation | None = None
+    signers: tuple[tuple[str, SignerObservation], ...] = ()  # by the name of the authority
     key_hashes: tuple[tuple[str, str], ...] = ()
     saved_keys: tuple[tuple[str, str], ...] = ()
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.spec.certificates import PEER_AUTHORITY
 from etcdpilot.model.spec.given import GivenFiles, Signer
 
 
 @dataclass(frozen=True, slots=True)
 class Issuer:
-    # The CA keys are in the state directory. etcdpilot chooses the names in certificates, and can
-    # issue, renew and rotate them.
+    # The CA keys are in the state directory, or a command signs with them. etcdpilot chooses the
+    # names in certificates, and can issue, renew and rotate them.
     issues_here: bool
     # etcdpilot creates the CAs, so it can have separate ones for peers and clients.
     creates_authorities: bool
@@ -31,9 +32,18 @@ class Issuer:
     provided_files: GivenFiles | None
     provided_authority: Signer | None
 
+    @property
+    def signers(self) -> tuple[Signer, ...]:
+        first = self.provided_authority
+        return tuple(filter(None, (first, first and first.peers)))
+
+    def signer_of(self, authority: str) -> Signer | None:
+        first = self.provided_authority
+        return first.peers if first and first.peers and authority == PEER_AUTHORITY else first
+
 
 def own_issuer(signer: Signer | None = None) -> Issuer:
-    """etcdpilot signs, with its own CAs or with `signer`."""
+    """etcdpilot signs, with its own CAs or with `signer`, whose key may be outside."""
     return Issuer(
         issues_here=True,
         creates_authorities=signer is None,

@@ -18,12 +18,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class AuthorityKept:
-    """A certificate authority whose key the state directory holds."""
+    """A certificate authority of the state directory."""
 
     name: str
     certificate: str  # PEM
     facts: CertificateFacts
     sealed: bool = False  # its key is encrypted with a passphrase
+    is_outside: bool = False  # only an outside signer has its key
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,8 +12,8 @@ from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, Trait
 
 @dataclass(frozen=True, slots=True)
 class CreateAuthorities(KeepsMembership):
-    """Changes only this machine, which the keys never leave. `how`: make them, use given ones, or
-    encrypt their keys."""
+    """Changes only this machine, which the keys never leave. `how`: make them, use given ones,
+    encrypt their keys, or leave their keys to an outside signer."""
 
     names: tuple[str, ...]
     how: str = "make"
@@ -37,6 +37,8 @@ class CreateAuthorities(KeepsMembership):
             return "copy etcdpilot's own client certificate to the state directory"
         if self.how == "seal":
             return f"encrypt the keys of {listed(self.names)} with the passphrase"
+        if self.how == "hand over":
+            return f"check that the signer has the keys of {listed(self.names)}, delete them from the state"
         authorities = "authority" if len(self.names) == 1 else "authorities"
         return f"{self.how} the certificate {authorities} {listed(self.names)}"
 

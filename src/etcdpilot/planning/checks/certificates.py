@@ -11,6 +11,7 @@ from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
+from etcdpilot.planning.checks.signers import signers_to_take
 from etcdpilot.rendering.certificate_files import client_authority, leaf_name, peer_authority
 from etcdpilot.rendering.running import options_in_force
 from etcdpilot.rendering.security import accepts_clients_as_peers
@@ -70,8 +71,8 @@ def authority_steps(
     how = "make" if wanted.tls.issuer.creates_authorities else "take"
     if missing:
         yield CreateAuthorities(missing, how)
-    elif signer_was_renewed(wanted, recorded):
-        yield CreateAuthorities(needed, how)
+    elif taken := dict(signers_to_take(wanted, recorded)):
+        yield CreateAuthorities(tuple(taken), "hand over" if any(taken.values()) else how)
     elif open_keys := keys_to_seal(wanted, needed, recorded):
         yield CreateAuthorities(open_keys, "seal")
     elif why := operator_due(inputs):
@@ -89,17 +90,8 @@ def keys_to_seal(
     if not wanted.tls.sealed or recorded.rotation is not None:
         return ()
     kept = [recorded.authority(name) for name in needed]
-    return tuple(each.name for each in kept if each is not None and not each.sealed)
-
-
-def signer_was_renewed(wanted: ClusterSpec, recorded: RecordedState) -> bool:
-    """Whether a given authority has a new certificate for the same key."""
-    observed, kept = recorded.given.signer, recorded.authority(client_authority(wanted))
-    if observed is None or observed.facts is None or kept is None or recorded.rotation is not None:
-        return False
-    return (
-        observed.facts.public_key == kept.facts.public_key
-        and observed.facts.fingerprint != kept.facts.fingerprint
+    return tuple(
+        each.name for each in kept if each is not None and not (each.sealed or each.is_outside)
     )
 
 

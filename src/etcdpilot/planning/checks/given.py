@@ -16,7 +16,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import InstalledFile, ProvidedFile
 from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles, GivenPair, secret_of
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.rendering.certificate_files import client_authority
+from etcdpilot.planning.checks.signers import signer_refusals, signer_warnings
 
 UNTOUCHED = "Nothing was changed."
 EXPIRY = "TLS-001"
@@ -25,7 +25,7 @@ EXPIRY = "TLS-001"
 def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     wanted, recorded = inputs.wanted, inputs.recorded
     given = wanted.tls.issuer.provided_files
-    yield from signer_refusals(wanted, recorded)
+    yield from signer_refusals(recorded)
     if given is None or not wanted.encrypted:
         return
     if given.imported and not recorded.given.hashes:
@@ -86,68 +86,9 @@ def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             )
 
 
-def signer_refusals(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Refusal]:
-    """A signer that was already copied to the state directory does not need its files any more."""
-    observed = recorded.given.signer
-    if observed is None or recorded.authority(client_authority(wanted)) is not None:
-        return
-    stopping = [finding for finding in observed.findings if finding.stops]
-    if stopping:
-        first, *others = stopping
-        why = [first.why, *(f"It also {finding.what}." for finding in others), UNTOUCHED]
-        remedy = "Set tls.signer to the certificate and key of an authority, and run this again."
-        yield Refusal(
-            f"The signer {first.where} {first.what}.", " ".join(filter(None, why)), remedy
-        )
-
-
-def signer_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Advice]:
-    observed, kept = recorded.given.signer, recorded.authority(client_authority(wanted))
-    if observed is None:
-        return
-    for finding in observed.findings:
-        if not finding.stops:
-            yield f"The signer {finding.where} {finding.what}. {finding.why}"
-    if observed.facts is None or kept is None or recorded.rotation is not None:
-        return
-    if observed.facts.public_key != kept.facts.public_key:
-        yield (
-            "tls.signer names another authority than the one that signs for this cluster. The old one is used "
-            "until you replace it with: " + Command("pki rotate-ca")
-        )
-
-
-def no_other_signer(wanted: ClusterSpec, recorded: RecordedState) -> Refusal | None:
-    """A rotation needs another signer in the cluster file, which must be able to sign."""
-    observed, kept = recorded.given.signer, recorded.authority(client_authority(wanted))
-    if observed is None or recorded.rotation is not None:
-        return None
-    for finding in observed.findings:
-        if finding.stops:
-            remedy = (
-                "Set tls.signer to the certificate and key of an authority, and run this again."
-            )
-            return Refusal(
-                f"The signer {finding.where} {finding.what}.",
-                f"{finding.why} {UNTOUCHED}".strip(),
-                remedy,
-            )
-    if (
-        observed.facts is not None
-        and kept is not None
-        and observed.facts.public_key == kept.facts.public_key
-    ):
-        return Refusal(
-            "tls.signer names the authority that is already in use.",
-            "A rotation replaces it with another one.",
-            "Set tls.signer to the new authority, and run this again.",
-        )
-    return None
-
-
 def given_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Advice]:
     """About problems that do not stop anything now."""
-    yield from signer_warnings(wanted, recorded)
+    yield from signer_warnings(recorded)
     for finding in recorded.given.authorities:
         if not finding.stops and finding.severity is not Severity.INFO:
             yield f"The authority in {finding.where} {finding.what}. {finding.why}"

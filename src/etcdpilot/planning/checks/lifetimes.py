@@ -14,7 +14,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.certificates import SERVER_AUTH, CertificateFacts
+from etcdpilot.model.spec.certificates import PEER_AUTHORITY, SERVER_AUTH, CertificateFacts
 from etcdpilot.model.spec.files import Files, FileSpec, LeafCertificate, LeafKey
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
@@ -123,7 +123,18 @@ def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         for name, host in inputs.observed.reachable.items()
         if "trusted-ca-file" in options_in_force(host)
     ]
-    if missing and trusting:
+    has_two = inputs.recorded.authority(PEER_AUTHORITY) is not None
+    if missing and trusting and has_two and wanted.tls.issuer.signers:
+        yield Refusal(
+            f"{wanted.name} has separate CAs for peers and for clients, but tls.signer names only one.",
+            "A running cluster cannot change to a single CA.",
+            Remedy(
+                "Add the CA for peers to the cluster file, as tls.signer.peers. If they are new CAs, then run:",
+                Command("pki rotate-ca"),
+            ),
+            "I13",
+        )
+    elif missing and trusting:
         yield Refusal(
             f"{listed(tuple(missing))} would be a new authority, which {listed(tuple(trusting))} would not trust.",
             "The members use other authorities, whose keys are not in the state directory.",

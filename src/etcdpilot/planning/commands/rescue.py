@@ -25,8 +25,8 @@ from etcdpilot.planning.checks.certificates import authority_names, operator_due
 from etcdpilot.planning.checks.data import data_refusals, lost_data, lost_warnings, once_others_run
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
-from etcdpilot.planning.checks.given import no_other_signer
 from etcdpilot.planning.checks.ownership import unseen_warnings
+from etcdpilot.planning.checks.signers import no_other_signer
 from etcdpilot.planning.commands.restoring import answers
 from etcdpilot.planning.commands.rotation import LEAF, files_of_kind, just_rotated, none_of_ours
 from etcdpilot.planning.converge.consumers import consumer_warnings, updates_due
@@ -179,7 +179,7 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
     if not wanted.issues_certificates:
         yield none_of_ours(wanted)
         return
-    if new_authority and (refusal := no_other_signer(wanted, recorded)):
+    if new_authority and (refusal := no_other_signer(recorded)):
         yield refusal
     if not recorded.formed:
         yield Refusal(

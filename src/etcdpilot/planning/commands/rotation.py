@@ -35,13 +35,13 @@ from etcdpilot.planning.checks.adopted import is_as_found, not_taken_over
 from etcdpilot.planning.checks.certificates import authority_names, authority_steps
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, plan_of
-from etcdpilot.planning.checks.given import no_other_signer
 from etcdpilot.planning.checks.lifetimes import (
     ABOUT_TO_EXPIRE,
     renewals_first,
     untrusted_refusals,
 )
 from etcdpilot.planning.checks.ownership import unreachable_refusals
+from etcdpilot.planning.checks.signers import no_other_signer
 from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.converge.changing import last_successor
 from etcdpilot.planning.converge.consumers import (
@@ -270,7 +270,7 @@ def rotated_words(recorded: RecordedState) -> Advice:
 
 def no_rotation_now(inputs: PlanningInput) -> Refusal | None:
     wanted, recorded = inputs.wanted, inputs.recorded
-    if refusal := no_other_signer(wanted, recorded):
+    if refusal := no_other_signer(recorded):
         return refusal
     if not isinstance(inputs.observed.etcd.members, Known):
         return Refusal(

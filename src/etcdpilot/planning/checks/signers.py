@@ -1,0 +1,82 @@
+"""Checks the CAs in `tls.signer` against those that sign for the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.given import SignerObservation
+from etcdpilot.model.state.recorded_state import RecordedState
+
+
+def signer_refusals(recorded: RecordedState) -> Iterator[Refusal]:
+    """A signer that was already copied to the state directory does not need its files any more."""
+    for name, observed in recorded.given.signers:
+        if recorded.authority(name) is None:
+            yield from unusable(observed)
+    keys = [each.facts.public_key for _, each in recorded.given.signers if each.facts]
+    if len(set(keys)) < len(keys):
+        yield Refusal(
+            "tls.signer names the same CA for peers and for clients.",
+            "A program with a client certificate could join as a member and change all data.",
+            "Set tls.signer.peers to another CA.",
+        )
+
+
+def unusable(observed: SignerObservation) -> Iterator[Refusal]:
+    if stopping := [finding for finding in observed.findings if finding.stops]:
+        first, *others = stopping
+        why = [first.why, *(f"It also {each.what}." for each in others), "Nothing was changed."]
+        yield Refusal(
+            f"The signer {first.where} {first.what}.",
+            " ".join(filter(None, why)),
+            "Set tls.signer to the certificate of an authority, with its key or a command, and run this again.",
+        )
+
+
+def is_in_use(name: str, observed: SignerObservation, recorded: RecordedState) -> bool | None:
+    """None if the cluster has no such authority, or the signer cannot be read."""
+    kept = recorded.authority(name)
+    return observed.facts.public_key == kept.facts.public_key if observed.facts and kept else None
+
+
+def signer_warnings(recorded: RecordedState) -> Iterator[Advice]:
+    for _, observed in recorded.given.signers:
+        for finding in observed.findings:
+            if not finding.stops:
+                yield f"The signer {finding.where} {finding.what}. {finding.why}"
+    others = [x for x, each in recorded.given.signers if is_in_use(x, each, recorded) is False]
+    if others and recorded.rotation is None:
+        is_outside = any(each.is_outside for each in recorded.authorities if each.name in others)
+        meanwhile = "No certificate can be issued" if is_outside else "The old one is used"
+        yield (
+            f"tls.signer names another authority than the one that signs for this cluster. {meanwhile} "
+            "until you replace it with: " + Command("pki rotate-ca")
+        )
+
+
+def no_other_signer(recorded: RecordedState) -> Refusal | None:
+    """A rotation needs other signers in the cluster file, which must be able to sign."""
+    for name, observed in recorded.given.signers if recorded.rotation is None else ():
+        if refusal := next(unusable(observed), None):
+            return refusal
+        if is_in_use(name, observed, recorded):
+            return Refusal(
+                "tls.signer names the authority that is already in use.",
+                f"A rotation replaces {name} with another one.",
+                "Set tls.signer to the new authority, and run this again.",
+            )
+    return None
+
+
+def signers_to_take(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[tuple[str, bool]]:
+    """Authorities whose signer has the same key, but a new certificate or another place for that
+    key. With each, whether its key leaves the state."""
+    for name, observed in recorded.given.signers if recorded.rotation is None else ():
+        kept, signer = recorded.authority(name), wanted.tls.issuer.signer_of(name)
+        if kept and signer and observed.facts and is_in_use(name, observed, recorded):
+            moves = kept.is_outside != (signer.command is not None)
+            if moves or observed.facts.fingerprint != kept.facts.fingerprint:
+                yield name, moves and not kept.is_outside

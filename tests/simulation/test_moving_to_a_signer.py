@@ -1,0 +1,47 @@
+"""Running clusters change to an outside signer, and from one to another."""
+
+from tests.simulation.health import why_unhealthy
+from tests.simulation.test_outdated_machines import must
+from tests.simulation.variants import HOSTS
+
+
+def set_signer(user, signer):
+    with user.site.editing() as document:
+        document["tls"]["signer"] = signer
+
+
+def ca_keys(user):
+    files = (user.site.state / "authorities").glob("*.key")
+    return [each.name for each in files if b"PRIVATE KEY" in each.read_bytes()]
+
+
+def test_a_cluster_with_two_cas_rotates_to_a_signer_and_then_to_another_one(begin):
+    user = begin()
+    site = user.site
+    set_signer(user, site.new_signer("clients"))
+    assert "tls.signer.peers" in must(user, "apply", 3)
+    for turn in ("first", "second"):
+        set_signer(user, site.new_signer(turn) | {"peers": site.new_signer(f"{turn}-peers")})
+        must(user, "pki rotate-ca --again")
+        assert ca_keys(user) == []
+    must(user, f"member replace etcd-1 --host {HOSTS[5]}")
+    must(user, "plan --exit-code")
+    assert why_unhealthy(user) == ""
+
+
+def test_the_ca_keys_leave_the_state_only_for_a_signer_that_has_them(begin):
+    user = begin()
+    site, processes = user.site, user.world.processes
+    clients, peers = (
+        [(site.state / f"authorities/{name}.{each}").read_bytes() for each in ("crt", "key")]
+        for name in ("client-ca", "peer-ca")
+    )
+    wrong = site.new_signer("peers", (peers[0], clients[1]))
+    set_signer(user, site.new_signer("clients", clients) | {"peers": wrong})
+    assert "was not signed by" in must(user, "apply", 2)
+    assert len(ca_keys(user)) == 2
+    site.new_signer("peers", peers)
+    assert "delete them from the state" in must(user, "apply")
+    assert ca_keys(user) == [] and user.world.processes == processes
+    must(user, "pki renew")
+    must(user, "plan --exit-code")
