@@ -19,15 +19,18 @@ import trustme
 import yaml
 
 from etcdpilot.etcd import dialing
-from etcdpilot.kube import errors, opening
+from etcdpilot.kube import errors, opening, transport
 from etcdpilot.kube.client import KubeClient
 from etcdpilot.kube.forwarding import through_pods
 from etcdpilot.kube.interface import POD, SECRET
 from etcdpilot.kube.kubeconfig import find_access, proxy_for
+from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import MissingExtra, SpecError
+from etcdpilot.state import named_object
 from tests.saved_forms import TEXTS
 
 CA = trustme.CA()
+BREAKS = 0  # in place of a status: the connection ends without an answer
 
 
 class Answering(BaseHTTPRequestHandler):
@@ -38,6 +41,9 @@ class Answering(BaseHTTPRequestHandler):
         self.server.asked.append((self.command, self.path, self.headers, body))
         self.server.certificates.append(self.connection.getpeercert())
         status, *documents = self.server.answers.pop(0) if self.server.answers else (200, {})
+        if status == BREAKS:
+            self.close_connection = True
+            return
         content = "".join(f"{json.dumps(each)}\n" for each in documents).encode()
         self.send_response(status)
         self.send_header("Content-Length", str(len(content)))
@@ -265,7 +271,7 @@ async def test_a_replaced_token_file_is_read_again(tmp_path, server):
         (404, errors.KubeNotFound),
         (409, errors.KubeConflict),
         (422, errors.KubeRejected),
-        (503, errors.KubeUnreachable),
+        (501, errors.KubeUnreachable),
     ],
 )
 async def test_each_refusal_names_the_verb_and_the_resource(tmp_path, server, status, error):
@@ -274,6 +280,42 @@ async def test_each_refusal_names_the_verb_and_the_resource(tmp_path, server, st
     with pytest.raises(error, match="Cannot create secrets s in the namespace n"):
         await client(tmp_path, server).create(secret)
     assert len(server.asked) == 2
+
+
+async def test_a_server_that_fails_for_a_moment_is_asked_again(tmp_path, server, monkeypatch):
+    monkeypatch.setattr(transport, "PAUSES", (0.0,) * 3)
+    api = client(tmp_path, server)
+    server.answers = [(500, {}), (BREAKS,), (503, {}), (200, {"kind": "Pod"})]
+    assert await api.patch(POD, "n", "a", {}) == {"kind": "Pod"}
+    server.answers = [(504, {"message": "etcdserver: request timed out"})] * 5
+    with pytest.raises(errors.KubeUnreachable, match=r"timed out\n.*the same command again"):
+        await api.get(POD, "n", "a")
+    assert len(server.asked) == 8
+
+
+async def test_a_budget_and_a_silent_kubelet_are_not_asked_again(tmp_path, server):
+    api = client(tmp_path, server)
+    server.answers = [(429, {}), (500, {})]
+    assert not await api.evict("n", "a")
+    with pytest.raises(errors.KubeUnreachable):
+        await api.logs("n", "a")
+    assert len(server.asked) == 2
+
+
+def state_secret(api: KubeClient) -> named_object.NamedObject:
+    return named_object.NamedObject(api, SECRET, "n", "s", Command.shell("kubectl"))
+
+
+def test_a_person_may_need_longer_to_log_in_than_a_request_may_take(tmp_path, server, monkeypatch):
+    monkeypatch.setattr(named_object, "ANSWER_SECONDS", 2.0)
+    slow = plugin('import time; time.sleep(2.1); print(\'{"status": {"token": "t"}}\')')
+    assert state_secret(client(tmp_path, server, slow)).get() == {}
+
+
+def test_a_missing_namespace_is_reported_with_the_command_that_creates_it(tmp_path, server):
+    server.answers = [(404, {})]
+    with pytest.raises(errors.KubeNotFound, match="kubectl create namespace n"):
+        state_secret(client(tmp_path, server)).put(None, {}, {})
 
 
 async def test_an_unreachable_server_is_reported_with_the_cause(tmp_path, server):

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
+from collections.abc import AsyncGenerator, Coroutine
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
@@ -33,7 +33,7 @@ async def there(work: Coroutine[Any, Any, T]) -> T:
     return await asyncio.wrap_future(begin(work))
 
 
-async def each_from_there(source: AsyncGenerator[T, None]) -> AsyncIterator[T]:
+async def each_from_there(source: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
     """One task runs the whole of `source`, at most one item ahead of the caller."""
     items: asyncio.Queue[tuple[T] | Exception | None] = asyncio.Queue(1)
 

@@ -6,7 +6,7 @@ import asyncio
 import base64
 import os
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import AsyncGenerator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -15,10 +15,11 @@ from wsproto.connection import Connection, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Event, Ping
 from wsproto.utilities import ProtocolError
 
-from etcdpilot.kube.transport import KubeTransport
+from etcdpilot.kube.transport import OF_KUBELET, KubeTransport
 
 V4, V5 = "v4.channel.k8s.io", "v5.channel.k8s.io"
 PIECE = 1 << 17
+AHEAD = 256  # messages, which have up to 32 KiB
 PING_SECONDS = 20.0  # load balancers close connections that are silent for a minute
 
 
@@ -45,7 +46,9 @@ class ChannelSocket:
             "Sec-WebSocket-Key": base64.b64encode(os.urandom(16)).decode(),
             "Sec-WebSocket-Protocol": offer,
         }
-        response = await transport.send(doing, "GET", path, query, headers=headers)
+        response = await transport.send(
+            doing, "GET", path, query, headers=headers, repeats=OF_KUBELET
+        )
         if response.status_code != 101:
             await response.aclose()
             raise transport.unreachable(doing, "A proxy on the way does not pass WebSockets.")
@@ -65,6 +68,28 @@ class ChannelSocket:
             for event in self._frames.events():
                 await self._take(event)
         return self._received.popleft() if self._received else None
+
+    async def batches(self) -> AsyncGenerator[list[tuple[int, bytes]], None]:
+        """All messages that have arrived since the last batch. A pod sends few KiB in each, and on
+        a busy machine, waking another thread for each one takes longer than receiving it."""
+        arrived: asyncio.Queue[tuple[int, bytes] | None] = asyncio.Queue(AHEAD)
+
+        async def read_ahead() -> None:
+            with suppress(ProtocolError):
+                while (message := await self.receive()) is not None:
+                    await arrived.put(message)
+            await arrived.put(None)
+
+        reading = asyncio.ensure_future(read_ahead())
+        try:
+            while True:
+                batch = [await arrived.get()]
+                batch += [arrived.get_nowait() for _ in range(arrived.qsize())]
+                yield [each for each in batch if each is not None]
+                if batch[-1] is None:
+                    return
+        finally:
+            reading.cancel()
 
     async def _take(self, event: Event) -> None:
         if isinstance(event, BytesMessage):

@@ -14,7 +14,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import aclosing, suppress
+from contextlib import aclosing, closing, suppress
 from typing import Any, TypeVar
 from urllib.parse import quote
 
@@ -31,7 +31,7 @@ from etcdpilot.kube.interface import (
     PodStream,
 )
 from etcdpilot.kube.kubeconfig import KubeAccess
-from etcdpilot.kube.transport import ANSWER_SECONDS, KubeTransport
+from etcdpilot.kube.transport import ANSWER_SECONDS, OF_KUBELET, PASSING, KubeTransport
 
 T = TypeVar("T")
 PAGE = 500
@@ -69,7 +69,13 @@ class KubeClient:
         self._transport = KubeTransport(access)
 
     def blocking(self, work: Coroutine[Any, Any, T]) -> T:
-        running = begin(work)
+        async def logged_in() -> T:
+            """A person may take minutes to log in, which no time limit of `work` is meant for."""
+            with closing(work):
+                await self._transport.log_in()
+                return await work
+
+        running = begin(logged_in())
         try:
             return running.result()
         finally:
@@ -200,7 +206,7 @@ class KubeClient:
         }
         doing = described("create", *address)
         try:
-            await self._call(doing, "POST", path_of(*address), {}, body=eviction, insists=False)
+            await self._call(doing, "POST", path_of(*address), {}, body=eviction, repeats=PASSING)
         except KubeNotFound:
             pass
         except KubeTooBusy:
@@ -282,7 +288,8 @@ class KubeClient:
         address = (POD, namespace, pod, "log")
         query = {"container": container, "tailLines": lines, "previous": previous}
         query["limitBytes"] = LONGEST_LOG
-        text = await self._fetch(described("get", *address), "GET", path_of(*address), query)
+        doing = described("get", *address)
+        text = await self._fetch(doing, "GET", path_of(*address), query, repeats=OF_KUBELET)
         return text.decode(errors="replace")
 
     def follow_logs(
@@ -333,13 +340,14 @@ class KubeClient:
         stdout: Callable[[bytes], Awaitable[None]] | None,
     ) -> ExecOutcome:
         kept = {STDOUT: bytearray(), STDERR: bytearray(), STATUS: bytearray()}
-        while (message := await there(channels.receive())) is not None:
-            channel, data = message
-            if channel == STDOUT and stdout:
-                await stdout(data)
-            elif channel in kept:
-                kept[channel] += data
+        async with aclosing(each_from_there(channels.batches())) as batches:
+            async for batch in batches:
+                for channel, data in batch:
+                    kept.setdefault(channel, bytearray()).extend(data)
                 del kept[STDERR][:-LONGEST_STDERR]
+                if stdout and kept[STDOUT]:
+                    await stdout(bytes(kept[STDOUT]))
+                    kept[STDOUT].clear()
         if not kept[STATUS]:
             raise self._transport.unreachable(doing, "The connection ended before the command did.")
         status = self._parsed(doing, bytes(kept[STATUS]))

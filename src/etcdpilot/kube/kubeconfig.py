@@ -62,6 +62,7 @@ class KubeAccess:
     token_file: Path | None = None
     program: LoginProgram | None = None
     headers: tuple[tuple[str, str], ...] = ()
+    file: Path | None = None  # that has the context
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,6 +208,7 @@ def from_files(files: Sequence[Path], context: str, environment: Mapping[str, st
         token_file=user.path("tokenFile"),
         program=program_of(user, cluster),
         headers=impersonation_of(user),
+        file=chosen.file,
     )
 
 

@@ -8,6 +8,8 @@ from typing import Any
 
 from etcdpilot.kube.interface import KubeObject
 
+BLOCKING_EVENTS = ("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")
+
 
 def part(document: Any, *path: str) -> KubeObject:
     """Empty if a step is missing or null."""
@@ -53,3 +55,8 @@ def selects(selector: KubeObject, labels: Mapping[str, str]) -> bool:
 
 def time_in(text: str | None) -> datetime | None:
     return datetime.fromisoformat(text) if text else None
+
+
+def last_seen(event: KubeObject) -> str:
+    times = (part(event, "series").get("lastObservedTime"), event.get("lastTimestamp"))
+    return str(next(filter(None, times), event.get("eventTime") or ""))

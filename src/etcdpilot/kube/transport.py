@@ -7,6 +7,7 @@ import json
 import os
 import socket
 import ssl
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
@@ -21,7 +22,11 @@ from etcdpilot.kube.login import KubeLogin
 from etcdpilot.model.errors import SpecError
 
 CONNECT_SECONDS, ANSWER_SECONDS = 10.0, 30.0
-ATTEMPTS = 4
+# Before each repetition. All begin within REPEAT_SECONDS, for which a confirmed lock still holds.
+PAUSES = (0.0, 0.25, 0.5, 1.0, 2.0, 4.0)
+REPEAT_SECONDS = 10.0
+PASSING = (500, 502, 503, 504)  # such as an election in its own etcd, or a webhook that restarts
+OF_KUBELET = (429,)  # there, 5xx means that the node or the pod does not answer
 BY_STATUS = {
     401: errors.KubeUnauthorized,
     403: errors.KubeForbidden,
@@ -31,6 +36,7 @@ BY_STATUS = {
     429: errors.KubeTooBusy,
 }
 BROKEN = (httpx2.ReadError, httpx2.WriteError, httpx2.RemoteProtocolError)
+NOT_CONNECTED = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.ProxyError)
 
 
 class KubeTransport:
@@ -39,6 +45,10 @@ class KubeTransport:
     def __init__(self, access: KubeAccess) -> None:
         self._access, self._login = access, KubeLogin(access)
         self._pools: dict[bytes, httpx2.AsyncHTTPTransport] = {}
+        self._has_answered = False
+
+    async def log_in(self) -> None:
+        await self._login.credentials()
 
     async def send(
         self,
@@ -50,12 +60,23 @@ class KubeTransport:
         body: Any = None,
         headers: Mapping[str, str] | None = None,
         patience: float | None = ANSWER_SECONDS,
-        insists: bool = True,
+        repeats: tuple[int, ...] = (429, *PASSING),
     ) -> httpx2.Response:
-        """A successful response, whose body is still to be read. A request is only repeated if that
-        cannot change anything twice. `insists`: also if the server is too busy."""
-        renewed = False
-        for left in reversed(range(ATTEMPTS)):
+        """A successful response, whose body is still to be read. `repeats`: after these answers it
+        is sent again, as after a broken connection. That is harmless: each request says what an
+        object shall be, or has a precondition, or creates a name that can exist only once."""
+        renewed, pauses = False, iter(PAUSES)
+        await self.log_in()
+        deadline = time.monotonic() + REPEAT_SECONDS
+
+        async def may_repeat(at_least: float = 0.0) -> bool:
+            pause = max(next(pauses, REPEAT_SECONDS), at_least)
+            if time.monotonic() + pause >= deadline:
+                return False
+            await asyncio.sleep(pause)
+            return True
+
+        while True:
             credentials = await self._login.credentials()
             request = self._request(method, path, query, body, headers or {}, patience)
             if credentials.authorization:
@@ -63,22 +84,23 @@ class KubeTransport:
             with self.translated(doing):
                 try:
                     response = await self._pool(credentials).handle_async_request(request)
-                except BROKEN:
-                    if method == "GET" and left:
+                except (*BROKEN, *NOT_CONNECTED):
+                    # A wrong address or certificate is reported at once.
+                    if self._has_answered and await may_repeat():
                         continue
                     raise
-                if response.status_code < 300:
+                self._has_answered, status = True, response.status_code
+                if status < 300:
                     return response
                 said = await self.body_of(doing, response)
-            if response.status_code == 401 and self._login.is_renewable and not renewed and left:
+            wait = response.headers.get("Retry-After", "")
+            if status == 401 and self._login.is_renewable and not renewed:
                 self._login.forget(credentials)
                 renewed = True
-            elif response.status_code == 429 and insists and left:
-                wait = response.headers.get("Retry-After", "")
-                await asyncio.sleep(min(int(wait), 5) if wait.isdecimal() else 1)
-            else:
-                break
-        raise self.refusal(doing, response.status_code, message_in(said))
+            elif status not in repeats or not await may_repeat(
+                min(int(wait), 5) if wait.isdecimal() else 0
+            ):
+                raise self.refusal(doing, status, message_in(said))
 
     async def body_of(self, doing: str, response: httpx2.Response) -> bytes:
         with self.translated(doing):
@@ -168,6 +190,8 @@ class KubeTransport:
         elif status == 403:
             what = f"Cannot {doing}: Kubernetes forbids it."
             remedy = f"The login is that of {access.source}."
+        elif status in PASSING:
+            remedy = "If this has passed, run the same command again."
         why = message or f"{access.server} answers with HTTP status {status}."
         return BY_STATUS.get(status, usual)(access.server, what, why=why, remedy=remedy)
 

@@ -10,7 +10,17 @@ from dataclasses import replace
 
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import BUDGET, EVENT, POD, KubeApi, KubeObject
-from etcdpilot.kube.objects import items, name_of, owner_of, part, selector_text, selects, time_in
+from etcdpilot.kube.objects import (
+    BLOCKING_EVENTS,
+    items,
+    last_seen,
+    name_of,
+    owner_of,
+    part,
+    selector_text,
+    selects,
+    time_in,
+)
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.pods import (
     ContainerEnd,
@@ -28,7 +38,6 @@ from etcdpilot.rendering.pods import voters_of
 
 NO_IMAGE = {"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"}
 BLOCKED = {"CreateContainerConfigError", "CreateContainerError", "RunContainerError"}
-BLOCKING_EVENTS = ("FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")
 LEAVES = re.compile(r"member\W+remove|/etcd/prestop")
 WITHOUT_QUORUM = re.compile(r"^/(livez|metrics|version)|serializable=true")
 LOG_LINES, LOG_SECONDS, SHOWN = 400, 10.0, 400
@@ -89,11 +98,6 @@ def reason_of(error: KubeFailed) -> str:
 def shortened(text: str) -> str:
     words = clean(" ".join(text.split())).rstrip(".")
     return words if len(words) <= SHOWN else f"{words[:SHOWN]}…"
-
-
-def last_seen(event: KubeObject) -> str:
-    times = (part(event, "series").get("lastObservedTime"), event.get("lastTimestamp"))
-    return str(next(filter(None, times), event.get("eventTime") or ""))
 
 
 def report_of(pod: KubeObject, member: str, warnings: Sequence[KubeObject]) -> PodReport:

@@ -131,12 +131,15 @@ class ClusterLease:
     def _take(self, dead: list[str]) -> None:
         for _ in range(ATTEMPTS):
             found = self.place.get()
+            if found is not None and identity_in(found) == self.identity:  # the answer was lost
+                self._ours = found
+                return self.confirm()
             if found is not None and identity_in(found) not in ("", *dead):
                 found = self._when_expired(found)
             with suppress(KubeConflict, *(() if found is None else (KubeNotFound,))):
                 self._write(found)
                 self.before = holder_in(found) if found and identity_in(found) else None
-                return
+                return None
         raise Busy(
             "Other commands are changing this cluster.",
             why=f"They were faster to take {self.place}.",

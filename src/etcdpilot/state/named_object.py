@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field
-from typing import Any, TypeVar
+from typing import TypeVar
 
-from etcdpilot.kube.errors import KubeUnreachable
+from etcdpilot.kube.errors import KubeNotFound, KubeUnreachable
 from etcdpilot.kube.interface import KubeApi, KubeKind, KubeObject
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.spec.pods import GROUP
 
 ANSWER_SECONDS = 15.0
@@ -43,7 +43,7 @@ class NamedObject:
         return printing.plus("| {} create -f -", self.kubectl.words)
 
     def get(self) -> KubeObject | None:
-        return self._wait_for(self.api.get(self.kind, self.namespace, self.name))
+        return self._wait_for(lambda: self.api.get(self.kind, self.namespace, self.name))
 
     def put(
         self, before: KubeObject | None, content: KubeObject, annotations: Mapping[str, str]
@@ -60,18 +60,29 @@ class NamedObject:
         }
         head = {"apiVersion": self.kind.api_version, "kind": self.kind.name, "metadata": metadata}
         document = head | content
-        return self._wait_for(self.api.replace(document) if before else self.api.create(document))
+        if before:
+            return self._wait_for(lambda: self.api.replace(document))
+        try:
+            return self._wait_for(lambda: self.api.create(document))
+        except KubeNotFound as error:
+            error.what = f"There is no namespace {self.namespace} at {self.api.server}."
+            creating = self.kubectl.plus("create namespace {}", self.namespace)
+            error.why, error.advice = "", Remedy("Create it, then run this again:", creating)
+            raise
 
     def delete(self, before: KubeObject) -> None:
         """Raises KubeConflict unless the object is still `before`."""
         uid, version = (before["metadata"][each] for each in ("uid", "resourceVersion"))
         self._wait_for(
-            self.api.delete(self.kind, self.namespace, self.name, uid=uid, version=version)
+            lambda: self.api.delete(self.kind, self.namespace, self.name, uid=uid, version=version)
         )
 
-    def _wait_for(self, request: Coroutine[Any, Any, Answer]) -> Answer:
+    def _wait_for(self, request: Callable[[], Awaitable[Answer]]) -> Answer:
+        async def in_time() -> Answer:
+            return await asyncio.wait_for(request(), ANSWER_SECONDS)
+
         try:
-            return self.api.blocking(asyncio.wait_for(request, ANSWER_SECONDS))
+            return self.api.blocking(in_time())
         except TimeoutError:
             raise KubeUnreachable(
                 self.api.server,
