@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+import trustme
 
 from etcdpilot.clusterfile.moving_in import moving_in_file
 from etcdpilot.model.errors import Refused
@@ -18,8 +19,10 @@ from etcdpilot.model.state.old_chart import OldChart
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.move_in_steps import RetireOldPod
 from etcdpilot.observing.old_charts import token_of
+from etcdpilot.observing.pod_access import dns_name
 from etcdpilot.planning.commands.moving_in import move_in_plan
 from etcdpilot.planning.converge.destroying import destroy_plan
+from etcdpilot.workflows.chart_certificates import why_not_movable
 from etcdpilot.workflows.cluster_file import interpret
 from tests.unit.clusters import planning_input
 from tests.unit.doctor_evidence import CLUSTER_ID, status
@@ -143,3 +146,36 @@ def test_the_key_for_tokens_must_be_in_a_secret():
     assert token_of(pod) == ("jwt,priv-key=/etc/etcd-token/key.pem,ttl=10m", "jwt")
     with pytest.raises(Refused, match="not in one Secret"):
         token_of(settings(args=flags))
+
+
+@pytest.mark.parametrize(
+    ("changes", "cause"),
+    [
+        ({}, ""),
+        ({"listen-client-urls": "http://0.0.0.0:2379"}, "Only its peers"),
+        ({"client-cert-auth": "false"}, "need no certificate"),
+        ({"peer-cert-allowed-cn": "etcd"}, "option peer-cert-allowed-cn"),
+        ({"trusted-ca-file": "/in/the/image"}, "not in Secrets"),
+        ({"peer-cert-file": "", "peer-auto-tls": "true"}, "auto-tls"),
+        ({"cert-file": "/tls/service.crt"}, "does not name its pod"),
+    ],
+)
+def test_a_chart_is_refused_if_the_new_members_cannot_follow_its_tls(changes, cause):
+    ca = trustme.CA()
+    names = {"own.crt": dns_name(settings()), "service.crt": "etcd.apps.svc"}
+    files = {
+        key: ca.issue_cert(name).cert_chain_pems[0].bytes().decode() for key, name in names.items()
+    }
+    options = {
+        **{f"listen-{side}-urls": "https://0.0.0.0:2379" for side in ("client", "peer")},
+        **dict.fromkeys(("cert-file", "peer-cert-file"), "/tls/own.crt"),
+        **dict.fromkeys(("trusted-ca-file", "peer-trusted-ca-file"), "/tls/ca.crt"),
+        "client-cert-auth": "true",
+    }
+    pod = settings(
+        Stored(tls=files | {"ca.crt": ca.cert_pem.bytes().decode()}),
+        [{"name": "tls", "secret": {"secretName": "tls"}}],
+        args=[f"--{name}={value}" for name, value in (options | changes).items()],
+        volumeMounts=[{"name": "tls", "mountPath": "/tls"}],
+    )
+    assert cause in why_not_movable(pod) and bool(why_not_movable(pod)) == bool(cause)

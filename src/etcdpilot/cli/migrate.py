@@ -144,9 +144,8 @@ def move_in(call: Invocation, asked: PodsAsked, name: str, image: str) -> None:
         write_private(path, asyncio.run(moving_in.describe(asked, name, image)).encode(), 0o644)
         click.echo(f"{path} describes the new members. To edit it first, answer no.", err=True)
     chosen = select_cluster(call.file or str(path), call.state)
-    outcome = change_cluster(
-        call, chosen, moving_in.taking_over(asked), confirm_steps(yes=call.yes)
-    )
+    change = moving_in.taking_over(asked, encrypted=chosen.wanted.encrypted)
+    outcome = change_cluster(call, chosen, change, confirm_steps(yes=call.yes))
     if outcome.steps and call.prints_text:
         say(moving_in.afterwards(outcome.wanted, asked))
 

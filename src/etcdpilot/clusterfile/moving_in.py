@@ -36,6 +36,7 @@ def moving_in_file(
     options: Mapping[str, str],
     nodes: Sequence[str],
     image: str,
+    encrypted: bool = False,
 ) -> str:
     """With the sizes, the places and the options of the old pods. `nodes`: that of each."""
     count = max(3, (len(nodes) - 1) | 1)  # an even number tolerates no more failures
@@ -63,10 +64,11 @@ def moving_in_file(
         "priority-class": pod.get("priorityClassName"),
         "one-per-node": None if len(set(nodes)) >= count else False,
     }
+    secrets = {"server": f"{name}-server", "peer": f"{name}-peer", "operator": f"{name}-root"}
     document = {
         "name": name,
         "etcd": {"version": str(version), "options": taken_options(options, version)},
-        "tls": {"mode": "off"},
+        "tls": {"secrets": secrets} if encrypted else {"mode": "off"},
         "hosts": {"kind": "kubernetes", "kubernetes": given(kubernetes)},
         "members": count,
     }

@@ -30,7 +30,7 @@ from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.state.old_chart import OLD
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.old_charts import look_at_chart, read_stateful_set, token_of
-from etcdpilot.observing.pod_access import dns_name, endpoints_in
+from etcdpilot.observing.pod_access import dns_name
 from etcdpilot.planning.commands.moving_in import move_in_plan
 from etcdpilot.rendering.pods import pods_of
 from etcdpilot.state.adopted_login import given_password
@@ -38,10 +38,19 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, MACHINES, OPERATIONS, ROOT_PASSWORDS, Identity
 from etcdpilot.state.users import password_record
 from etcdpilot.workflows import operations
-from etcdpilot.workflows.execute import Change, CurrentFile
+from etcdpilot.workflows.adopted_state import assume_member
+from etcdpilot.workflows.chart_certificates import (
+    ChartCertificates,
+    certified_host,
+    operator_credentials,
+    uses_tls,
+    why_not_movable,
+)
+from etcdpilot.workflows.execute import Change, ChangeOutcome, CurrentFile, Goal
 from etcdpilot.workflows.external import open_members
 from etcdpilot.workflows.looking import look_at_whole_cluster
 from etcdpilot.workflows.machines import document_of
+from etcdpilot.workflows.named_secrets import copy_certificates
 from etcdpilot.workflows.opening import ClusterContext
 from etcdpilot.workflows.over_pods import FoundPods, reaching
 
@@ -87,13 +96,11 @@ async def look_at_running(asked: PodsAsked) -> RunningChart:
 
 
 def require_movable(pods: FoundPods, stateful_set: KubeObject) -> None:
-    first, name = pods.pods[0], f"statefulset/{stateful_set['metadata']['name']}"
-    peers = endpoints_in(first, "listen-peer-urls")
-    if pods.config.endpoints[0].startswith("https:") or any(each.secure for each in peers):
-        why = "It uses TLS, and the new members would need certificates that its clients and peers trust."
-    elif part(stateful_set, "spec", "ordinals").get("start"):
+    name = f"statefulset/{stateful_set['metadata']['name']}"
+    why = next(filter(None, map(why_not_movable, pods.pods)), "")
+    if part(stateful_set, "spec", "ordinals").get("start"):
         why = "Its ordinals do not begin with 0."
-    else:
+    if not why:
         return
     raise Refused(
         f"{name} cannot be taken over while it runs.",
@@ -150,6 +157,7 @@ async def describe(asked: PodsAsked, name: str, image: str) -> str:
         options=first.options | ({} if token == "simple" else {"auth-token": token}),
         nodes=[each.pod["spec"].get("nodeName", "") for each in pods.pods],
         image=image,
+        encrypted=uses_tls(first, "client"),
     )
 
 
@@ -173,12 +181,16 @@ def asked_in(wanted: ClusterSpec, asked: PodsAsked) -> PodsAsked:
     return PodsAsked(f"{pods.namespace}/{asked.name}", pods.context, pods.kubeconfig)
 
 
-def taking_over(given: PodsAsked) -> Change:
+def taking_over(given: PodsAsked, *, encrypted: bool) -> Change:
     async def begin(file: CurrentFile) -> str:
         asked, state = asked_in(file.wanted, given), file.state
         operation = OpenOperation(OperationKind.MOVE_IN, (COMMAND, "--pods", asked.pods))
         if state.identity() is None:
-            assume_cluster(file.wanted, state, await look_at_running(asked), operation)
+            running = await look_at_running(asked)
+            if uses_tls(first := running.pods.pods[0], "client"):
+                await copy_certificates(file.wanted)
+                assume_member(state, operator_credentials(file.wanted, ChartCertificates.of(first)))
+            assume_cluster(file.wanted, state, running, operation)
         elif state.operation(OperationKind.MOVE_IN) != operation:
             await require_finished(file.wanted, state, asked)
         return file.text
@@ -194,6 +206,12 @@ def taking_over(given: PodsAsked) -> Change:
                 break
         return found
 
+    async def settle(context: ClusterContext, moved: ChangeOutcome) -> Change | None:
+        """The peers change to https if they have used http: see `opening.with_peers_of_chart`."""
+        return Change(COMMAND) if context.wanted.former else None
+
+    if encrypted:
+        return Change(COMMAND, plan=plan, edit=begin, goal=Goal.KEEP_HEALTHY, then=settle)
     return Change(COMMAND, plan=plan, edit=begin)
 
 
@@ -228,7 +246,10 @@ def url_of(running: RunningChart, pod: str) -> str:
     """With the name that every pod of a StatefulSet has, whatever it advertises."""
     at = [each.name for each in running.pods.pods].index(pod)
     port = urlsplit(running.pods.config.endpoints[at]).port
-    return f"http://{dns_name(running.pods.pods[at])}:{port}"
+    own = running.pods.pods[at]
+    if uses_tls(own, "client"):
+        return f"https://{certified_host(own)}:{port}"
+    return f"http://{dns_name(own)}:{port}"
 
 
 async def require_finished(wanted: ClusterSpec, state: StateFolder, asked: PodsAsked) -> None:

@@ -130,7 +130,8 @@ async def open_through(
         former, before = (), ()
     else:
         former, before = former_machines(wanted, state)
-    hosts.wanted = wanted = with_kept_timers(replace(wanted, former=former, before=before), state)
+    wanted = with_peers_of_chart(replace(wanted, former=former, before=before), state)
+    hosts.wanted = wanted = with_kept_timers(wanted, state)
     written = await with_addresses_read(wanted, state, hosts)
     hosts.wanted = wanted = with_settled(written, state.read(BOOTSTRAP))
     if wanted.adopted is not None and state.identity() is None:
@@ -159,6 +160,19 @@ async def open_through(
         raise
     finally:
         await context.connection.close()
+
+
+def with_peers_of_chart(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
+    """While `migrate` takes over a chart that has TLS only for clients, our peers use http too: its
+    members have no certificate to show them."""
+    old = (each.advertise_peer_urls[0] for each in wanted.former)
+    if not (wanted.pods and wanted.encrypted and any(url.startswith("http:") for url in old)):
+        return wanted
+    if state.operation(OperationKind.MOVE_IN) is None:
+        return wanted
+    from etcdpilot.planning.converge.encryption import with_plain_peers
+
+    return replace(wanted, members=tuple(map(with_plain_peers, wanted.members)), before=())
 
 
 def with_retired(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Mapping
 from typing import Any
 
 import trustme
@@ -89,9 +90,10 @@ def bitnami(
     *,
     tls: bool = False,
     password_file: bool = False,
+    more: Mapping[str, str] | None = None,
 ) -> list[dict[str, Any]]:
     """With a password for root and signed tokens, which are the chart's defaults. `tls`: for
-    clients. The StatefulSet comes last."""
+    clients. `more`: variables. The StatefulSet comes last."""
     labels = {"app.kubernetes.io/name": "etcd", "app.kubernetes.io/instance": name}
     domain = f"{name}-headless.{namespace.name}.svc.cluster.local"
     scheme, own = "https" if tls else "http", f"{name}.{namespace.name}.svc.cluster.local"
@@ -128,6 +130,7 @@ def bitnami(
         secrets[f"{name}-certs"] = (f"{folder}/", files)
         values |= {"ETCD_CERT_FILE": f"{folder}/cert.pem", "ETCD_KEY_FILE": f"{folder}/key.pem"}
         values |= {"ETCD_TRUSTED_CA_FILE": f"{folder}/ca.crt", "ETCD_CLIENT_CERT_AUTH": "true"}
+    values |= more or {}
     variables = [POD_NAME, *({"name": key, "value": value} for key, value in values.items())]
     mounted = {f"secret-{i}": x for i, x in enumerate(secrets) if password_file or x != name}
     if password_file:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
+
 import pytest
 
 from lab.kubernetes.namespaces import Namespace
 from lab.probes import until
 from tests.extent import only_long
 from tests.kubernetes.pods import charts
+from tests.outside_ca import OutsideCa
 
 LOGIN = f"root:{charts.PASSWORD}"
 
@@ -85,3 +89,65 @@ def test_the_move_is_finished_although_each_run_is_killed(namespace: Namespace) 
         assert run > 5
         laptop.run(*command, timeout=700)
         require_moved(namespace, 3)
+
+
+def issue(namespace: Namespace, ca: OutsideCa, secret: str, name: str, *hosts: str) -> None:
+    """With the keys of cert-manager, and those of the chart."""
+    path = ca.pair(secret, hosts, common_name=name)
+    certificate, key = path.read_bytes(), path.with_suffix(".key").read_bytes()
+    files = {"tls.crt": certificate, "tls.key": key, "cert.pem": certificate, "key.pem": key}
+    namespace.apply(
+        charts.secret(secret, files | {"ca.crt": (ca.folder / "root.crt").read_bytes()})
+    )
+
+
+@only_long
+@pytest.mark.timeout(1500)
+@pytest.mark.parametrize("peers", ["http", "https"])
+def test_a_chart_with_tls_moves_in_with_the_certificates_that_the_refusal_asks_for(
+    namespace: Namespace, tmp_path: Path, peers: str
+) -> None:
+    ca, stranger = OutsideCa.make(tmp_path / "ca"), OutsideCa.make(tmp_path / "stranger")
+    domain, folder = f"{namespace.name}.svc.cluster.local", "/opt/bitnami/etcd/certs/client"
+    url = f"{peers}://etcd-0.etcd-headless.{domain}:2380"
+    more = {
+        "ETCD_LISTEN_PEER_URLS": f"{peers}://0.0.0.0:2380",
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS": url,
+        "ETCD_INITIAL_CLUSTER": f"etcd-0={url}",
+        "ETCD_ELECTION_TIMEOUT": "5000",  # for a busy machine
+    }
+    if peers == "https":
+        files = {"CERT": "cert.pem", "KEY": "key.pem", "TRUSTED_CA": "ca.crt"}
+        more |= {f"ETCD_PEER_{x}_FILE": f"{folder}/{file}" for x, file in files.items()}
+    *others, stateful_set = charts.bitnami(namespace, replicas=1, tls=True, more=more)
+    namespace.apply(*others)
+    issue(namespace, ca, "etcd-certs", "etcd", f"etcd.{domain}", f"*.etcd-headless.{domain}")
+    namespace.apply(stateful_set)
+    namespace.wait_until_ready(1)
+    flags = (f"--cacert={folder}/ca.crt", f"--cert={folder}/cert.pem", f"--key={folder}/key.pem")
+    charts.enable_auth(namespace, "etcd-0", f"--endpoints=https://etcd.{domain}:2379", *flags)
+    image, laptop = namespace.playground.etcd_image("3.5").rpartition(":")[0], namespace.laptop
+    command = ("migrate", "--pods", f"{namespace.name}/etcd", "--image", image, "--yes")
+
+    said = " ".join(laptop.run(*command, code=3).stderr.split())
+    server, peer = (x.split(", ") for x in re.findall(r"SANs (.*?) prod-(?:peer|root):", said))
+    issue(namespace, ca, "prod-root", "root")
+    issue(namespace, ca if peers == "https" else stranger, "prod-peer", "peer", *peer)
+    issue(namespace, stranger, "prod-server", "server", *server[1:])
+    said = " ".join(laptop.run(*command, code=3).stderr.split())
+    assert "Clients would not trust" in said and f"lacks {server[0]}" in said
+    assert namespace.get("secret", "prod-state") is None
+
+    issue(namespace, ca, "prod-server", "server", *server)
+    issue(namespace, ca, "client", "root")
+    with namespace.writer([f"https://etcd.{domain}:2379"], secret="client"):
+        killed = laptop.run_and_kill("after:7", *command)
+        assert killed.returncode < 0, killed.stdout + killed.stderr
+        done = laptop.run(*command, timeout=900, code=None)
+        print(done.stdout, done.stderr, flush=True)
+        if done.returncode:  # on a busy machine, a member may have answered too late
+            laptop.run(*command, timeout=900)
+    assert namespace.get("statefulset", "etcd")["spec"]["replicas"] == 0
+    members = laptop.run("member", "list", "-o", "json").stdout
+    assert "http:" not in members and "etcd-headless" not in members
+    until(laptop.has_nothing_to_do, 120)

@@ -18,6 +18,7 @@ from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService
 from etcdpilot.model.steps.steps import SaveSnapshot, Step
 from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.checks.given import given_refusals
 from etcdpilot.planning.checks.old_chart import in_chart
 from etcdpilot.planning.converge.members import membership_steps
 from etcdpilot.rendering.pods import pods_of, token_secret
@@ -67,12 +68,20 @@ def last_ordinal(inputs: PlanningInput, chart: OldChart) -> int:
 
 def file_refusals(inputs: PlanningInput, chart: OldChart) -> Iterator[Refusal]:
     wanted = inputs.wanted
-    if wanted.encrypted:
+    schemes = {each.advertise_client_urls[0].partition(":")[0] for each in wanted.former}
+    if wanted.encrypted and "http" in schemes:
         yield Refusal(
             f"The members of statefulset/{chart.name} use http, so the new ones must too.",
             "Its clients have no certificates. You can change to TLS afterwards.",
             "Write `tls: {mode: off}` into the cluster file.",
         )
+    if not wanted.encrypted and "https" in schemes:
+        yield Refusal(
+            f"The members of statefulset/{chart.name} use TLS, so the new ones must too.",
+            "Its clients would be cut off.",
+            "Write `tls.secrets` into the cluster file again.",
+        )
+    yield from given_refusals(inputs)
     if len(wanted.members) < 2:
         yield Refusal(
             "The move needs at least two new members.",

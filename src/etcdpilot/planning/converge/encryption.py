@@ -89,14 +89,21 @@ def transitional_spec(wanted: ClusterSpec) -> ClusterSpec:
     return replace(with_certificates(wanted), members=members)
 
 
-def with_plain_urls(member: MemberSpec) -> MemberSpec:
-    def plain(urls: tuple[str, ...]) -> tuple[str, ...]:
-        return tuple(dict.fromkeys("http://" + url.partition("://")[2] for url in urls))
+def plain(urls: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys("http://" + url.partition("://")[2] for url in urls))
 
+
+def with_plain_peers(member: MemberSpec) -> MemberSpec:
     return replace(
         member,
         listen_peer_urls=plain(member.listen_peer_urls),
         advertise_peer_urls=plain(member.advertise_peer_urls),
+    )
+
+
+def with_plain_urls(member: MemberSpec) -> MemberSpec:
+    return replace(
+        with_plain_peers(member),
         listen_client_urls=plain(member.listen_client_urls),
         advertise_client_urls=plain(member.advertise_client_urls),
     )
@@ -162,6 +169,11 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             Remedy(
                 "Add it again after this change. Remove it first, also if it replaces a member that is gone for good:",
                 Command("member remove {}", joining[0]),
+            )
+            if len(names) > 1
+            else Remedy(
+                "Set tls.mode back in the cluster file, and change it when the member has joined. Then:",
+                Command("apply", resumes=True),
             ),
             "I4",
         )
@@ -194,6 +206,9 @@ def tls_migration_warnings(inputs: PlanningInput) -> Iterator[Advice]:
     if not needs_tls_migration(inputs):
         return
     old, new = ("http", "https") if inputs.wanted.encrypted else ("https", "http")
+    served = {url.partition(":")[0] for x in inputs.entries.values() for url in x.client_urls}
+    if inputs.wanted.encrypted and served == {new}:  # only the peers change
+        return
     yield (
         f"During these steps, one member after the other changes from {old} to {new}, at the same port. Before you "
         f"continue, add the {new} URLs to the settings of your clients. Remove the {old} URLs afterwards."
