@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
 import zlib
 from dataclasses import replace
 from pathlib import Path
@@ -23,6 +25,8 @@ from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.timers import scheduling
 from etcdpilot.workflows.timers.store_access import is_secret, store_variables
 
+CRON_PATH = "/usr/bin:/bin"
+
 
 def require_password_file(chosen: SelectedCluster) -> None:
     access = chosen.wanted.access
@@ -34,8 +38,50 @@ def require_password_file(chosen: SelectedCluster) -> None:
         )
 
 
+def require_named_kubernetes(chosen: SelectedCluster) -> None:
+    """A timer has no $KUBECONFIG. And after a change of kubectl's current context, it would
+    maintain and back up whatever has the same name in the other Kubernetes."""
+    from etcdpilot.kube.kubeconfig import find_access
+
+    pods = chosen.wanted.pods
+    if pods is None or (pods.kubeconfig and pods.context and not pods.resource):
+        return
+    if pods.resource:
+        raise SpecError(
+            f"The operator maintains {chosen.wanted.name}, so it needs no timer.",
+            remedy="Write the sections `upkeep` and `backup` into its EtcdCluster.",
+        )
+    access = find_access(pods.kubeconfig, pods.context, os.environ)
+    if access.file is not None:
+        keys = {"kubeconfig": str(access.file.absolute()), "context": access.context}
+        raise SpecError(
+            f"A timer would not know in which Kubernetes {chosen.wanted.name} runs.",
+            why="It has no $KUBECONFIG, and the current context of kubectl can change.",
+            remedy=Remedy(
+                "Write this below `hosts.kubernetes` in the cluster file, then run this again:",
+                *(f"    {key}: {json.dumps(value)}" for key, value in keys.items()),
+            ),
+        )
+
+
+def require_login_program(chosen: SelectedCluster) -> None:
+    """For cron. A timer of systemd is tried before it is installed."""
+    from etcdpilot.kube.kubeconfig import find_access
+
+    pods = chosen.wanted.pods
+    access = pods and find_access(pods.kubeconfig, pods.context, os.environ)
+    if access and access.program and not shutil.which(access.program.command[0], path=CRON_PATH):
+        name = access.program.command[0]
+        raise SpecError(
+            f"cron would not find {name}, the login program of {access.source}.",
+            why=f"It looks only in {CRON_PATH}.",
+            remedy=f"Write its whole path as `command` into the kubeconfig: {shutil.which(name) or name}",
+        )
+
+
 def cron_text(chosen: SelectedCluster, job: Job) -> str:
     """With the settings of the store that are in the environment now."""
+    require_login_program(chosen)
     variables = store_variables(chosen.wanted, os.environ)
     if secret := next((name for name in variables if is_secret(name)), ""):
         raise SpecError(
@@ -130,6 +176,7 @@ def job_for(chosen: SelectedCluster, unit: str, words: tuple[str, ...], schedule
     require_schedule(schedule)
     schedule = plain_schedule(schedule)
     require_password_file(chosen)
+    require_named_kubernetes(chosen)
     file, state = str(chosen.file.absolute()), str(chosen.state.absolute())
     return Job(
         unit=unit,

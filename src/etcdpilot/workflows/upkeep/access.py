@@ -28,7 +28,8 @@ async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
             found += await asyncio.gather(*logins)
         found.append(await proof("ask the members", "", ask_members(context)))
         if cluster.wanted.has_hosts:
-            found.append(await proof("recognise the cluster on its hosts", "", plan(context)))
+            where = "in Kubernetes" if cluster.wanted.pods else "on its hosts"
+            found.append(await proof(f"recognise the cluster {where}", "", plan(context)))
     if cluster.wanted.encrypted and cluster.wanted.has_hosts:
         found.append(await proof("read the CA keys", "", read_keys(cluster)))
     return tuple(found)
