@@ -125,6 +125,16 @@ def yes_or_no(answer: str) -> bool:
     return words[word]
 
 
+def whereabouts(context: ClusterContext) -> str:
+    """For a question. The current context of kubectl may be another than the user thinks."""
+    if (pods := context.wanted.pods) is None:
+        return ""
+    from etcdpilot.hosts.cluster_hosts import kube_of
+
+    used = kube_of(pods).context
+    return used and f" in the context {clean(used)}"
+
+
 def confirm_steps(*, yes: bool, first: Callable[[], str] = str) -> Question:
     """The question that most commands ask. `first`: another question before it."""
 
@@ -133,7 +143,7 @@ def confirm_steps(*, yes: bool, first: Callable[[], str] = str) -> Question:
             return
         steps = "this 1 step" if len(plan.steps) == 1 else f"these {len(plan.steps)} steps"
         what = (
-            f"Carry out {steps} on {context.wanted.name}?"
+            f"Carry out {steps} on {context.wanted.name}{whereabouts(context)}?"
             if plan.steps
             else "Change the cluster file?"
         )
@@ -168,7 +178,10 @@ def confirm_name(
         click.echo(wrapped("", question, err=True), err=True)
         with prompting():
             meant = click.prompt(
-                f"Type {what} to confirm", default="", show_default=False, err=True
+                f"Type {what}{whereabouts(context)} to confirm",
+                default="",
+                show_default=False,
+                err=True,
             )
         if meant != name:
             typed = f"`{clean(meant)}`" if meant else "nothing"

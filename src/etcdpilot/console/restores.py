@@ -65,12 +65,14 @@ def confirm_restore(meant: str | None, *, yes: bool) -> Question:
             return
         refused = Refused(
             f"{name} was not restored.",
-            why="Restoring a cluster on real hosts must be confirmed with its name.",
+            why=f"Restoring a cluster on real {context.wanted.abilities.machine}s must be confirmed with its name.",
             remedy=f"To confirm, add this to your command:\n    --yes-i-mean {name}",
         )
-        question = (
-            f"This stops {name} on {len(context.wanted.members)} hosts and restores {source}."
+        count = len(context.wanted.members)
+        where = (
+            f"in {plural(count, 'pod')}" if context.wanted.pods else f"on {plural(count, 'host')}"
         )
+        question = f"This stops {name} {where} and restores {source}."
         confirm_name(context, meant, question=question, refused=refused)
 
     return ask

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
-from etcdpilot.kube.errors import KubeFailed, KubeUnreachable
+from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeUnreachable
 from etcdpilot.kube.interface import POD, ExecOutcome, KubeApi, KubeObject
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.errors import HostFailed
@@ -16,7 +16,7 @@ from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.pods import CONTAINER, object_name, peer_service
 from etcdpilot.rendering.helper_pods import helper_pod, helper_selector, secret_of_pod
-from etcdpilot.rendering.pods import Document, pods_of
+from etcdpilot.rendering.pods import Document, member_resources, pods_of
 
 START_SECONDS = 300.0  # for a new node, a new volume and a download
 END_SECONDS = 90.0
@@ -60,13 +60,21 @@ class HelperPods:
         `files` go into a Secret of the same name, which Kubernetes deletes with the pod."""
         await self.remove_all(wait=False)
         try:
-            pod = await self.api.create(helper_pod(self.wanted, self.member, name, *parts))
+            pod = await self._create(helper_pod(self.wanted, self.member, name, *parts))
             if files:
                 await self.api.create(secret_of_pod(self.wanted, pod, files))
             yield await self._started(name, image_advice)
         finally:
             with suppress(KubeFailed):  # the next command removes it
                 await self.api.delete(POD, self.namespace, name)
+
+    async def _create(self, pod: Document) -> KubeObject:
+        """A LimitRange may forbid its small requests. Those of the members are allowed."""
+        try:
+            return await self.api.create(pod)
+        except KubeForbidden:
+            pod["spec"]["containers"][0]["resources"] = member_resources(self.wanted)
+            return await self.api.create(pod)
 
     async def remove_all(self, *, wait: bool = True) -> None:
         """Also those that a killed command has left: they keep the volume on their node. One on a

@@ -20,6 +20,7 @@ from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.log_readers import ContainerLog, LogReader
 from etcdpilot.drivers.pod_claims import Claim, Claims, claims_in
 from etcdpilot.drivers.pod_data import PodData
+from etcdpilot.drivers.pod_delays import delay_of
 from etcdpilot.drivers.pod_images import require_image
 from etcdpilot.drivers.pod_objects import SETTINGS_ANNOTATION, MemberObjects, data_of, has_labels
 from etcdpilot.drivers.pod_services import SharedObjects
@@ -29,7 +30,6 @@ from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeNotFound
 from etcdpilot.kube.interface import (
     CONFIG_MAP,
-    EVENT,
     POD,
     SECRET,
     STATEFUL_SET,
@@ -155,7 +155,7 @@ class KubernetesDriver(Driver):
         ]
         wants_log = pod is not None and not is_silent and (log or not pod_facts.is_ready(pod))
         lines = await self._log(pod, LOG_LINES) if wants_log else []
-        return pod_facts.observation_of(found, files, lines, await self._why_no_pod(found))
+        return pod_facts.observation_of(found, files, lines, await delay_of(self.api, found))
 
     async def _log(self, pod: KubeObject | None, lines: int) -> list[str]:
         text = pod_facts.last_ending(pod).get("message", "")
@@ -165,16 +165,6 @@ class KubernetesDriver(Driver):
                     self.namespace, self.pod_name, container=CONTAINER, lines=lines
                 )
         return [line for line in text.splitlines() if not re.search(STACK, line)]
-
-    async def _why_no_pod(self, found: MemberObjects) -> str:
-        """Such as a quota, or a policy of the namespace."""
-        if found.pod is not None or found.stateful_set is None or not found.is_wanted_up:
-            return ""
-        about = f"involvedObject.uid={found.stateful_set['metadata']['uid']},reason=FailedCreate"
-        events: Sequence[KubeObject] = ()
-        with suppress(KubeFailed):
-            events = await self.api.list(EVENT, self.namespace, fields=about)
-        return f"Kubernetes refuses its pod: {events[-1].get('message')}" if events else ""
 
     def _silent_node(self, pod: KubeObject) -> HostFailed:
         return HostFailed(
@@ -348,7 +338,11 @@ class KubernetesDriver(Driver):
                 why="Without its own data, acknowledged writes could be lost.",
                 remedy=Remedy("Replace it:", Command("member replace {}", plain_name(self.name))),
             )
-        claim = found.claim or await self.claims.create(ClaimState.CURRENT)
+        claim = found.claim
+        if claim and not found.must_have_data and self.claims.waits_in_vain(claim):
+            await self.claims.set_aside("unused")
+            claim = None
+        claim = claim or await self.claims.create(ClaimState.CURRENT)
         return claim if claim.has_run else await self.claims.activate(claim)
 
     async def _delete(self, pod: KubeObject, *, force: bool = False) -> None:
@@ -367,6 +361,7 @@ class KubernetesDriver(Driver):
                 if not is_same(now, pod):
                     return
             await asyncio.sleep(PAUSE_SECONDS)
+            await self._require_lock()
         raise HostFailed(
             self.name,
             f"{self.name} was not restarted, because the disruption budget does not allow it.",

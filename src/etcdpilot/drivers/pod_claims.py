@@ -29,6 +29,7 @@ RUN_ANNOTATION = f"{GROUP}/has-run"
 MEMBER_ANNOTATION, CLUSTER_ANNOTATION = f"{GROUP}/member-id", f"{GROUP}/cluster-id"
 MARK_ANNOTATION, READY_ANNOTATION = f"{GROUP}/restore", f"{GROUP}/restored"
 ASIDE_ANNOTATION = f"{GROUP}/set-aside"
+ASKED_ANNOTATION = f"{GROUP}/asked-for"  # Kubernetes adds a default class to the spec
 
 
 @dataclass(frozen=True)
@@ -93,6 +94,12 @@ class Claim:
         return str(self.document.get("status", {}).get("capacity", {}).get("storage", ""))
 
     @property
+    def has_no_volume(self) -> bool:
+        """It never had one, so it has no data."""
+        is_pending = self.document.get("status", {}).get("phase", "Pending") == "Pending"
+        return is_pending and not self.document["spec"].get("volumeName")
+
+    @property
     def is_going(self) -> bool:
         """Somebody has deleted it or its volume. A pod that runs still has the files."""
         is_lost = self.document.get("status", {}).get("phase") == "Lost"
@@ -128,9 +135,24 @@ class Claims:
         document = head(self.wanted, CLAIM.name, name, member) | {"spec": claim_spec(self.wanted)}
         document["metadata"]["labels"][DATA_LABEL] = state.value
         document["metadata"]["annotations"] = filled(
-            {DIRECTORY_ANNOTATION: f"{name}-{secrets.token_hex(4)}", MARK_ANNOTATION: mark}
+            {
+                DIRECTORY_ANNOTATION: f"{name}-{secrets.token_hex(4)}",
+                MARK_ANNOTATION: mark,
+                ASKED_ANNOTATION: self._asked_for,
+            }
         )
         return Claim(await self.api.create(document))
+
+    @property
+    def _asked_for(self) -> str:
+        pods = pods_of(self.wanted)
+        return f"{pods.storage_size} {pods.storage_class}".strip()
+
+    def waits_in_vain(self, claim: Claim) -> bool:
+        """For a volume of a class or a size that the cluster file has given up. Kubernetes lets
+        neither change, so it takes a new claim."""
+        is_outdated = claim.noted(ASKED_ANNOTATION) != self._asked_for
+        return is_outdated and claim.has_no_volume and not claim.member_id
 
     async def note(self, claim: Claim, notes: dict[str, str], state: ClaimState) -> Claim:
         change = {"labels": {DATA_LABEL: state.value}, "annotations": notes}
@@ -157,7 +179,7 @@ class Claims:
         return kept
 
     async def grow(self, claim: Claim, size: str) -> None:
-        if amount(size) <= amount(claim.size) or claim.is_going:
+        if amount(size) <= amount(claim.size) or claim.is_going or claim.has_no_volume:
             return
         change = {"spec": {"resources": {"requests": {"storage": size}}}}
         try:

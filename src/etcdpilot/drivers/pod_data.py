@@ -133,7 +133,7 @@ class PodData:
                 continue
             if claim.is_ready and claim.mark == mark:
                 return claim
-            if claim.is_ready or found is not None:
+            if claim.is_ready or found is not None or self.claims.waits_in_vain(claim):
                 await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, ClaimState.ASIDE)
             else:
                 found = claim

@@ -13,6 +13,7 @@ from datetime import datetime
 
 from etcdpilot.drivers import host_facts
 from etcdpilot.drivers.pod_claims import claims_in
+from etcdpilot.drivers.pod_delays import PodDelay
 from etcdpilot.drivers.pod_objects import MemberObjects, annotations_of
 from etcdpilot.kube.interface import KubeObject
 from etcdpilot.model.errors import HostFailed
@@ -66,11 +67,13 @@ def is_ready(pod: KubeObject) -> bool:
 
 def is_on_silent_node(pod: KubeObject) -> bool:
     """Then its status is old, and its etcd may run or not. If a kubelet stops reporting, Kubernetes
-    takes back only the condition Ready."""
+    takes back only the condition Ready. So does a readiness gate, which load balancers add."""
     ready, containers = (condition(pod, x).get("status") for x in ("Ready", "ContainersReady"))
     deadline = seconds_at(pod["metadata"].get("deletionTimestamp"))
     is_overdue = 0 < deadline < time.time() - OVERDUE_SECONDS
-    return is_overdue or (ready == "False" and containers == "True" and not is_ending(pod))
+    is_gated = condition(pod, "Ready").get("reason") == "ReadinessGatesNotReady"
+    is_taken_back = ready == "False" and containers == "True" and not is_gated
+    return is_overdue or (is_taken_back and not is_ending(pod))
 
 
 def last_ending(pod: KubeObject | None) -> KubeObject:
@@ -180,9 +183,8 @@ def file_of(path: str, mode: int, content: bytes, *, with_text: bool) -> FileObs
 
 
 def observation_of(
-    found: MemberObjects, files: Iterable[FileObservation], log: Sequence[str], refusal: str
+    found: MemberObjects, files: Iterable[FileObservation], log: Sequence[str], delay: PodDelay
 ) -> HostObservation:
-    """`refusal`: why Kubernetes has not created its pod."""
     claim, pod, files = found.claim, found.pod, tuple(files)
     size = claim.size if claim else pods_of(found.wanted).storage_size
     return HostObservation(
@@ -204,7 +206,12 @@ def observation_of(
             node=pod["spec"].get("nodeName", "") if pod else "",
             is_ready=pod is not None and is_ready(pod),
             is_node_silent=pod is not None and is_on_silent_node(pod),
-            obstacle=refusal or obstacle_of(pod),
+            is_unscheduled=pod is not None
+            and condition(pod, "PodScheduled").get("status") == "False",
+            obstacle=""
+            if delay.passes
+            else "; ".join(filter(None, (obstacle_of(pod), delay.text))),
+            delay=delay.text,
             is_outdated=found.is_outdated,
             stranger=found.stranger,
         ),

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from etcdpilot.drivers import pod_facts
 from etcdpilot.drivers.pod_objects import MemberObjects, annotations_of
-from etcdpilot.kube.errors import KubeFailed, KubeForbidden
+from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeRejected
 from etcdpilot.kube.interface import POD, KubeApi, KubeObject
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
@@ -31,7 +31,7 @@ async def require_image(api: KubeApi, found: MemberObjects, template: KubeObject
     await api.delete(POD, namespace, name, force=True)  # of an interrupted command
     try:
         await api.create(trial_pod(found, name, pod["spec"]["nodeName"], template))
-    except KubeForbidden:
+    except (KubeForbidden, KubeRejected):  # by a quota, or a policy of the namespace
         return
     try:
         why = await why_unusable(api, namespace, name, annotations_of(template)[RELEASE_ANNOTATION])

@@ -8,7 +8,8 @@ from collections.abc import Iterable
 from enum import Enum, auto
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.starts import StartFault
 
 
@@ -32,6 +33,13 @@ class Cause:
     fault: StartFault = StartFault.OTHER
 
 
+def for_member(todo: Advice, name: str) -> Advice:
+    """The `todo` of a cause, for the member whose log has it."""
+    own = Command("member replace {}", plain_name(name))
+    general = Command("member replace NAME")
+    return todo and Remedy(todo).replacing(lambda each: own if each == general else each)
+
+
 @dataclass(frozen=True, slots=True)
 class FoundCause:
     """Why a member does not work. `sentence` has no full stop, and is empty if nothing is known."""
@@ -47,6 +55,7 @@ CHECK_SERVICE = (
     "Check that the hosts reach the discovery service. The members try again until it answers."
 )
 CHECK_DNS = "Run " + Command("dns check") + ", and correct the records that it names."
+CORRECT_NAME = "Correct the name in the cluster file, or the DNS of the host."
 NEW_TOKEN = (
     "Make a new token (see "
     + Command("discovery new --help")
@@ -287,7 +296,7 @@ CAUSES = (
     Cause(
         r"lookup (\S+).*(?:no such host|server misbehaving)",
         "the name {1} does not resolve",
-        "Correct the name in the cluster file, or the DNS of the host.",
+        CORRECT_NAME,
     ),
     Cause(
         r"too many open files|file descriptor limit",

@@ -189,7 +189,7 @@ def open_connection(
         if passwords_of(state, user):
             connection.log_in_as(user, partial(passwords_of, state, user))
     elif plain_before or not wanted.encrypted:  # a certificate says who we are only with TLS
-        connection.if_refused = password_remedy(state.places.of(PASSWORDS[ROOT].name))
+        connection.if_refused = password_remedy(state)
         if root_passwords(state):
             connection.log_in_as(ROOT, partial(root_passwords, state))
         else:
@@ -197,9 +197,11 @@ def open_connection(
     return connection
 
 
-def password_remedy(file: str) -> Remedy:
+def password_remedy(state: StateFolder) -> Remedy:
+    file = state.places.of(PASSWORDS[ROOT].name)
+    how = "in base64" if state.places.is_shared else "with mode 0600"
     return Remedy(
-        f"Write the password that root has in the cluster into {file}, with mode 0600. After a restore, that is "
+        f"Write the password that root has in the cluster into {file}, {how}. After a restore, that is "
         "the one from the time of the backup. Then let etcdpilot keep a copy of it:",
         Command("apply"),
         "If the password is lost, set a new one:",

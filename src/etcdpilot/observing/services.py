@@ -13,8 +13,23 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.interfaces import Addresses, address_on
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.observing.causes import DAMAGES, FoundCause, Outlook, etcds_own, explained, words_of
+from etcdpilot.observing.causes import (
+    CORRECT_NAME,
+    DAMAGES,
+    FoundCause,
+    Outlook,
+    etcds_own,
+    explained,
+    for_member,
+    words_of,
+)
 from etcdpilot.observing.log_endings import log_report
+
+POD_DNS = "Check the DNS of Kubernetes, and that no NetworkPolicy keeps the members from it."
+PLACING = (
+    "Each member needs a volume of `storage.class`, and a node with room for its `resources`. To let members share a "
+    "node, write `one-per-node: false`. These keys are below `hosts.kubernetes` in the cluster file."
+)
 
 
 async def look_at_service(
@@ -29,9 +44,10 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
     answer = await look_at_service(member, hosts)
     lines = etcds_own(answer.service.log_tail)
     if answer.pod is not None and answer.pod.obstacle:
-        return FoundCause(answer.pod.obstacle)
+        return FoundCause(answer.pod.obstacle, PLACING if answer.pod.is_unscheduled else "")
     if answer.pod is not None and answer.is_starting and not lines:
-        return FoundCause("Kubernetes prepares its pod", outlook=Outlook.PASSES)
+        said = ": ".join(filter(None, ("Kubernetes prepares its pod", answer.pod.delay)))
+        return FoundCause(said, outlook=Outlook.PASSES)
     crash = log_report(lines).crash
     if crash is not None and crash.fault is StartFault.UNKNOWN:
         return FoundCause(
@@ -39,6 +55,8 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
             "To check its data: " + Command("doctor"),
         )
     cause = explained(lines)
+    if answer.pod is not None and cause.todo == CORRECT_NAME:  # DNS learns of a new pod late
+        return FoundCause(f"{cause.sentence} yet", POD_DNS, Outlook.PASSES)
     if cause.sentence or answer.process is not None:
         return cause
     last = words_of(lines[-1]) if lines else "none"
@@ -50,7 +68,7 @@ async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause
 def todos_of(causes: Mapping[str, FoundCause], voters: int) -> list[Advice]:
     """A member with damaged data can only be replaced if the others can form a quorum."""
     damaged = [name for name, cause in causes.items() if cause.fault in DAMAGES]
-    todos = [cause.todo for name, cause in causes.items() if name not in damaged]
+    todos = [for_member(cause.todo, name) for name, cause in causes.items() if name not in damaged]
     if damaged and voters - len(damaged) <= voters // 2:
         intro = "Too few members have sound data for a quorum. To see what can be salvaged, and restore that:"
         todos.append(Remedy(intro, Command("recover data")))

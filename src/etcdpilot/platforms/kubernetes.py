@@ -14,7 +14,6 @@ from etcdpilot.model.spec.pods import (
     DATA_LABEL,
     ClaimState,
     amount,
-    claim_name,
     member_selector,
     object_name,
     pod_name,
@@ -55,7 +54,7 @@ class MemberPods(Platform):
 
     def data_place(self, member: MemberSpec) -> str:
         """Which generation it is depends on the claims that exist."""
-        return f"pvc/{claim_name(self.wanted.name, plain_name(member.name), '*')}"
+        return "its volume"
 
     def marker_place(self, member: MemberSpec) -> str:
         return f"configmap/{self.name_of(member)}"
@@ -148,7 +147,7 @@ class MemberPods(Platform):
     def place_warnings(self, member: MemberSpec, host: HostObservation) -> Iterator[Advice]:
         """A volume can only grow, and Kubernetes may take its time for that."""
         wanted, pod = pods.pods_of(self.wanted), host.pod
-        if pod is None or not pod.claim or member.retire:
+        if pod is None or not (pod.capacity or pod.is_claim_going) or member.retire:
             return
         replace = Remedy(
             "Only a new volume gets it:",

@@ -14,6 +14,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.pods import (
+    ALONE_LABEL,
     BINARIES,
     CLIENT_PORT,
     CLUSTER_LABEL,
@@ -123,16 +124,21 @@ def pod_basics(wanted: ClusterSpec, member: MemberSpec) -> Document:
     )
 
 
+def own_node(wanted: ClusterSpec) -> dict[str, str]:
+    return {ALONE_LABEL: "true"} if pods_of(wanted).one_per_node else {}
+
+
 def spreading(wanted: ClusterSpec) -> Document:
-    """Zones are only preferred, because nodes need not have one."""
+    """Zones are only preferred, because nodes need not have one. The rule of a running pod also
+    binds new ones, so it names only those that have it too. Otherwise `one-per-node: false` would
+    not help a member that finds no node."""
     others = {"labelSelector": {"matchLabels": members_of(wanted.name)}}
     nodes, zones = others | {"topologyKey": NODE}, others | {"topologyKey": ZONE}
-    is_required = pods_of(wanted).one_per_node
-    preferred = [zones] if is_required else [zones, nodes]
+    alone = nodes | {"labelSelector": {"matchLabels": members_of(wanted.name) | own_node(wanted)}}
     terms = {
-        "requiredDuringSchedulingIgnoredDuringExecution": [nodes] if is_required else [],
+        "requiredDuringSchedulingIgnoredDuringExecution": [alone] if own_node(wanted) else [],
         "preferredDuringSchedulingIgnoredDuringExecution": [
-            {"weight": 100, "podAffinityTerm": term} for term in preferred
+            {"weight": 100, "podAffinityTerm": term} for term in (zones, nodes)
         ],
     }
     return {"podAntiAffinity": filled(terms)}
@@ -158,10 +164,15 @@ def etcd_container(wanted: ClusterSpec, version: Version | None) -> Document:
     }
 
 
+def member_resources(wanted: ClusterSpec) -> Document:
+    pods = pods_of(wanted)
+    return filled({"requests": dict(pods.requests), "limits": dict(pods.limits)})
+
+
 def member_container(wanted: ClusterSpec, member: MemberSpec, options: Options) -> Document:
     """It has no liveness probe and no hook: a restart repairs nothing, and can cost the quorum."""
     assert wanted.version is not None
-    pods, settings = pods_of(wanted), object_name(wanted.name, plain_name(member.name))
+    settings = object_name(wanted.name, plain_name(member.name))
     ports = {"client": CLIENT_PORT, "peer": PEER_PORT, "metrics": METRICS_PORT}
     certificates = {"name": "tls", "mountPath": member.paths.tls, "readOnly": True}
     return etcd_container(wanted, wanted.version) | {
@@ -180,7 +191,7 @@ def member_container(wanted: ClusterSpec, member: MemberSpec, options: Options) 
             "timeoutSeconds": 3,
             "failureThreshold": 3,
         },
-        "resources": filled({"requests": dict(pods.requests), "limits": dict(pods.limits)}),
+        "resources": member_resources(wanted),
         "volumeMounts": ([certificates] if wanted.encrypted else []) + token_mounts(options),
     }
 
@@ -191,7 +202,7 @@ def stateful_set(wanted: ClusterSpec, member: MemberSpec, options: Options) -> D
     secret = {"secretName": secret_name(wanted.name, name), "defaultMode": 0o440}
     template = {
         "metadata": {
-            "labels": labels_of(wanted.name, name) | dict(pods.labels),
+            "labels": labels_of(wanted.name, name) | own_node(wanted) | dict(pods.labels),
             "annotations": dict(pods.annotations) | {RELEASE_ANNOTATION: str(wanted.version)},
         },
         "spec": pod_basics(wanted, member)

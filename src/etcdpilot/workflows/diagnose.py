@@ -327,7 +327,7 @@ def with_log(wanted: ClusterSpec, host: HostEvidence) -> HostEvidence:
 
 def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidence:
     """Add the reason from the log if the member does not run."""
-    from etcdpilot.observing.causes import Outlook, etcds_own, explained, words_of
+    from etcdpilot.observing.causes import Outlook, etcds_own, explained, for_member, words_of
 
     if isinstance(host, Unknown):
         return HostEvidence(name, host)
@@ -339,7 +339,7 @@ def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidenc
     cause = explained(about_it)
     if cause.outlook is Outlook.HIDES_ANOTHER:
         return HostEvidence(name, host)
-    return HostEvidence(name, host, cause.sentence, cause.todo)
+    return HostEvidence(name, host, cause.sentence, for_member(cause.todo, name))
 
 
 def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredState:

@@ -576,13 +576,14 @@ def require_complete(outcome: ChangeOutcome) -> None:
     if outcome.remaining is not None:
         require_no_refusals(outcome.remaining)  # such as a member that has lost its data
     oldest = without_learners((str(outcome.wanted.version),))
+    machine = outcome.wanted.abilities.machine
     raise HostFailed(
         names[0],
-        f"{listed(names)} {'does' if len(names) == 1 else 'do'} not answer, and the host cannot be reached.",
+        f"{listed(names)} {'does' if len(names) == 1 else 'do'} not answer, and the {machine} cannot be reached.",
         why="Everything else matches the cluster file.",
         remedy=workable(
             Remedy(
-                "Start the host and run this again. If the machine is gone for good, replace the member:",
+                f"Start the {machine} and run this again. If the machine is gone for good, replace the member:",
                 Command("member replace {}", names[0]).plus(
                     "--host HOST" if outcome.wanted.abilities.needs_host else ""
                 ),

@@ -60,6 +60,8 @@ class Abilities:
     # Others may depend on the cluster, so stopping or restoring it is confirmed with its name.
     is_confirmed_by_name: bool
     lock: LockPlace
+    # What messages call the machine of a member.
+    machine: str
     # How long a member may take to answer. The election timeout is random, and a new member
     # publishes its client URL up to seven seconds late.
     start_seconds: float
@@ -89,6 +91,7 @@ OF_LOCAL_PROCESSES = Abilities(
     is_created_by_up=True,
     is_confirmed_by_name=False,
     lock=LockPlace.KERNEL,
+    machine="host",
     start_seconds=60.0,
     retry_seconds=0.0,
     delivery_seconds=0.0,
@@ -114,6 +117,7 @@ OF_SYSTEMD = Abilities(
     is_created_by_up=False,
     is_confirmed_by_name=True,
     lock=LockPlace.HOSTS,
+    machine="host",
     start_seconds=120.0,
     retry_seconds=15.0,  # three starts: systemd restarts a member every five seconds
     delivery_seconds=0.0,
@@ -149,6 +153,7 @@ OF_PODS = Abilities(
     is_created_by_up=False,
     is_confirmed_by_name=True,
     lock=LockPlace.LEASE,
+    machine="node",
     start_seconds=300.0,  # with a new volume, and the download of the image
     retry_seconds=35.0,  # three starts: the kubelet waits 10 s, then 20 s
     delivery_seconds=120.0,  # the kubelet compares the Secrets of a pod once in 60 to 90 s
@@ -174,6 +179,7 @@ OF_EXTERNAL_CLUSTERS = Abilities(
     is_created_by_up=False,
     is_confirmed_by_name=True,
     lock=LockPlace.ETCD,
+    machine="host",
     start_seconds=120.0,
     retry_seconds=15.0,
     delivery_seconds=0.0,

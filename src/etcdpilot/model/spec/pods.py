@@ -13,6 +13,7 @@ from etcdpilot.model.spec.managers import Manager
 GROUP = "etcdpilot.invalid"  # of labels, annotations and resources; nobody can own this domain
 CLUSTER_LABEL, MEMBER_LABEL = f"{GROUP}/cluster", f"{GROUP}/member"
 VOTER_LABEL = f"{GROUP}/voter"  # of pods that count for the budget, and that get clients
+ALONE_LABEL = f"{GROUP}/own-node"  # of pods that share no node with each other
 DATA_LABEL = f"{GROUP}/data"  # of a claim: a `ClaimState`
 COMPONENT_LABEL = "app.kubernetes.io/component"
 
@@ -119,7 +120,7 @@ def secret_name(cluster: str, member: str) -> str:
     return f"{object_name(cluster, member)}-tls"
 
 
-def claim_name(cluster: str, member: str, generation: int | str) -> str:
+def claim_name(cluster: str, member: str, generation: int) -> str:
     return f"{object_name(cluster, member)}-data-{generation}"
 
 

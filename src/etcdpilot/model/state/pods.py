@@ -18,5 +18,7 @@ class MemberPod:
     is_node_silent: bool = False  # only for a member that leaves: others are not observed then
     is_ready: bool = False  # its probe has just read from the cluster
     obstacle: str = ""  # what keeps Kubernetes from starting etcd, without a full stop
+    is_unscheduled: bool = False  # no node has taken it
+    delay: str = ""  # what its pod waits for, by the events of Kubernetes
     is_outdated: bool = False  # its pod was made from other settings or CAs than the stored ones
     stranger: str = ""  # an object with one of its names that belongs to something else

@@ -110,7 +110,7 @@ def foreign(wanted: ClusterSpec, member: MemberSpec) -> Refusal:
 
 
 def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) -> Refusal:
-    place = platform_of(wanted).data_place(member)
+    place = f"pvc/{host.pod.claim}" if host.pod else platform_of(wanted).data_place(member)
     whose = f"Its cluster ID is {host.data.cluster_id}. " if host.data.cluster_id else ""
     return Refusal(
         f"The data directory of {member.name} contains the data of another cluster: {place}.",

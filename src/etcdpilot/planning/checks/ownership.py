@@ -52,7 +52,7 @@ def unseen_warnings(inputs: PlanningInput) -> Iterator[str]:
     """Hosts that cannot be reached, but are not needed by a step."""
     for name, why in inputs.observed.unreachable.items():
         if name in inputs.wanted.names:
-            yield f"The host of {name} cannot be checked, so the plan may be incomplete: {why}"
+            yield f"The {inputs.wanted.abilities.machine} of {name} cannot be checked, so the plan may be incomplete: {why}"
         else:
             member, host = plain_name(name), inputs.wanted.machine(name).host
             yield (
@@ -146,6 +146,19 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
     if not wanted.issues_certificates and wanted.abilities.records_generation:
         why = "The records of that cluster are in the other state directory."
         without = Remedy("If it is lost for good, take over without it:", THIS_COPY)
+    if wanted.pods is not None:
+        return Refusal(
+            f"The members of {wanted.name} exist, but the Secret {wanted.name}-state does not have their state.",
+            "It was deleted or replaced. Members that run are not affected.",
+            Remedy(
+                "Import your copy of the state:",
+                Command("state import FILE"),
+                from_backup if wanted.backup and wanted.backup.recovery_key else "",
+                without,
+            ),
+            "I1",
+            members=names,
+        )
     return Refusal(
         f"{hosts} {listed(names)} {'has' if len(names) == 1 else 'have'} a cluster {wanted.name} that was created with "
         "another state directory.",

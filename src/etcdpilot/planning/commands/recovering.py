@@ -97,10 +97,11 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
     for name, why in observed.unreachable.items():
         if name not in lost:
             yield Refusal(
-                f"The host of {name} cannot be reached: its member may still run, or have newer data.",
+                f"The {inputs.wanted.abilities.machine} of {name} cannot be reached: its member may still run, "
+                "or have newer data.",
                 why,
                 Remedy(
-                    "Start the host. If its machine is gone for good, pass --lost:",
+                    f"Start the {inputs.wanted.abilities.machine}. If its machine is gone for good, pass --lost:",
                     again(inputs, verb, lost),
                 ),
                 "I18",
@@ -109,7 +110,7 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
         gone = dict.fromkeys((*lost, *observed.unreachable))
         yield Refusal(
             f"No member of {inputs.wanted.name} has data left.",
-            "No host that can be reached has data of this cluster.",
+            f"No {inputs.wanted.abilities.machine} that can be reached has data of this cluster.",
             Remedy("Restore the newest backup:", Command("restore latest").option("--lost", *gone)),
         )
 

@@ -271,10 +271,11 @@ def running_member_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
         if name in lost:
             continue
         yield Refusal(
-            f"{name} cannot be stopped, because its host cannot be reached.",
+            f"{name} cannot be stopped, because its {inputs.wanted.abilities.machine} cannot be reached.",
             f"{why}\nIf it still runs, the old cluster could continue next to the restored one.",
             Remedy(
-                "Start the host. If its machine is gone for good, leave the member out and replace it later:",
+                f"Start the {inputs.wanted.abilities.machine}. If its machine is gone for good, leave the "
+                "member out and replace it later:",
                 replace(Command.recorded(inputs.restore.verb), again=True).option("--lost", name),
             ),
             "I18",
@@ -326,11 +327,13 @@ def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
 def warnings(inputs: RestoreInput) -> Iterator[Advice]:
     source, restore = inputs.restore.source, inputs.restore
     if inputs.recorded.formed and not inputs.begun:
+        kept = (
+            f"The present data is {'set aside' if inputs.wanted.pods else 'renamed'}, not deleted."
+        )
         yield (
-            f"The cluster will only have the keys in {source.name}: newer writes are lost. The present data is renamed, "
-            "not deleted."
+            f"The cluster will only have the keys in {source.name}: newer writes are lost. {kept}"
             if source.old_logs is None
-            else f"The cluster continues with {source.name}. The present data is renamed, not deleted."
+            else f"The cluster continues with {source.name}. {kept}"
         )
         if inputs.observed.membership.quorum.answering:
             place = ["--revision", source.revision] if source.moment else ["--backup", source.name]

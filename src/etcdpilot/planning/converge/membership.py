@@ -108,11 +108,11 @@ def unreachable_joiner_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """The only remaining change is to add members whose hosts cannot be reached."""
     for member in out_of_reach(inputs):
         yield Refusal(
-            f"{member.name} cannot join the cluster, because its host cannot be reached.",
+            f"{member.name} cannot join the cluster, because its {inputs.wanted.abilities.machine} cannot be reached.",
             inputs.observed.unreachable[member.name],
             Remedy(
-                "Start the host, or correct its address in the cluster file, and run this again. If the machine is "
-                "gone for good, replace or remove the member:",
+                f"Start the {'node' if inputs.wanted.pods else 'host, or correct its address in the cluster file'}, and "
+                "run this again. If the machine is gone for good, replace or remove the member:",
                 Command("member replace {} HOST", member.name),
                 Command("member remove {}", member.name),
             ),
@@ -244,7 +244,7 @@ def only_voter_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         if only and replaces_on_same_host(member, inputs):
             needs_host = inputs.wanted.abilities.needs_host
             yield Refusal(
-                f"{member.name} is the only voter, so it cannot be replaced on the same host.",
+                f"{member.name} is the only voter, so it cannot be replaced {in_place(inputs)}.",
                 "It would have to leave before the new one can start there, and all data would be lost.",
                 Remedy(
                     "Add another member first:",
@@ -287,7 +287,7 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             continue
         if observed.unusable:
             yield Refusal(
-                f"{member.name} is running, and cannot be replaced on the same host while {described(observed.unusable)}.",
+                f"{member.name} is running, and cannot be replaced {in_place(inputs)} while {described(observed.unusable)}.",
                 f"{observed.directly_reached.quorum.counted}, and one less would answer meanwhile.",
                 Remedy(
                     f"Keep {member.name} for now: remove `retire` from its entry in the cluster file, then run:",
@@ -306,7 +306,7 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             if not inputs.wanted.abilities.needs_host:
                 elsewhere = "Accept"
             yield Refusal(
-                f"{member.name} is running. Replacing it on the same host lowers the fault tolerance for a while.",
+                f"{member.name} is running. Replacing it {in_place(inputs)} lowers the fault tolerance for a while.",
                 f"It must leave before the new one can start there. The other {len(observed.voters) - 1} voters tolerate "
                 f"{max(0, (len(observed.voters) - 2) // 2)} failures meanwhile.",
                 Remedy(
@@ -321,3 +321,7 @@ def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 ),
                 "I3",
             )
+
+
+def in_place(inputs: PlanningInput) -> str:
+    return "under the same name" if inputs.wanted.pods else "on the same host"

@@ -18,6 +18,7 @@ from tests.simulation.world.machine import Machine
 REACTION_SECONDS = 0.5  # until a pod that was deleted has a successor
 SILENT_SECONDS, EVICTED_SECONDS = 50.0, 350.0  # after a node's last report
 GRACE_SECONDS = 30
+HOSTNAME = "kubernetes.io/hostname"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
@@ -165,7 +166,7 @@ class Kubernetes:
         """On the first node that fits. Preferences are ignored, as a full cluster would."""
         claims = [self.objects.get("PersistentVolumeClaim", each) for each in claims_in(pod)]
         node = next((each for each in self.nodes if self.fits(pod, each)), None)
-        if node is None or not all(each and not is_ending(each) for each in claims):
+        if node is None or not all(map(can_be_mounted, claims)):
             why = "0/10 nodes are available." if all(claims) else "persistentvolumeclaim not found"
             unscheduled = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
             pod["status"] = {"phase": "Pending", "conditions": [unscheduled | {"message": why}]}
@@ -181,12 +182,19 @@ class Kubernetes:
             return named == node.address
         if not node.is_on or node.address in avoided_nodes(pod):
             return False
+        if pod["spec"].get("nodeSelector", {}).get(HOSTNAME, node.address) != node.address:
+            return False
         if any(self.volumes[x].node is not node for x in claims_in(pod) if x in self.volumes):
             return False
         neighbours = [
             x for x in self.objects.all("Pod") if x["spec"].get("nodeName") == node.address
         ]
         return not any(repels(pod, each) or repels(each, pod) for each in neighbours)
+
+
+def can_be_mounted(claim):
+    """Only the default StorageClass exists."""
+    return claim and not is_ending(claim) and "storageClassName" not in claim["spec"]
 
 
 def is_ready(pod):

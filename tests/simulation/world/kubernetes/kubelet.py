@@ -30,7 +30,8 @@ class Sandbox:
         self.restarts_itself = spec.get("restartPolicy", "Always") == "Always"
         self.volume = next((kubernetes.volumes[each] for each in claims_in(pod)), None)
         self.service = node.services[self.name] = Service(is_enabled=True)
-        address = f"{self.name}.{spec.get('subdomain', '')}.{pod['metadata']['namespace']}.svc"
+        service = spec.get("subdomain", "prod-peers")  # a forward reaches any pod by its name
+        address = f"{self.name}.{service}.{pod['metadata']['namespace']}.svc"
         self.machine = Machine(address, services={"etcd": self.service})
         self.release = self.container["image"].rpartition(":v")[2]
         self.machine.releases["/usr/local/bin"] = self.release
