@@ -30,6 +30,7 @@ from lab.laboratory import Lab
 KEPT = "pods"
 # The first one of a minor version that this machine has is used.
 _RELEASES = ("3.5.35", "3.5.30", "3.6.16")
+_ON_DEMAND = ("3.4.23", "3.7.3")
 # On a busy machine, the only controller manager would lose its own election, and end.
 _ALONE = {"extraArgs": [{"name": "leader-elect", "value": "false"}]}
 
@@ -120,6 +121,13 @@ class Playground:
         """The release of etcd that the nodes have an image of, such as 3.5.35 for `3.5`."""
         for release in _present():
             if release.startswith(f"{minor}."):
+                return release
+        for release in _ON_DEMAND:
+            if release.startswith(f"{minor}.") and (etcd_folder() / release).is_dir():
+                if not all(
+                    pod_images.has_image(x, pod_images.etcd_name(release)) for x in self.nodes
+                ):
+                    self._load(pod_images.of_etcd(etcd_folder() / release))
                 return release
         raise LabError(f"needs etcd {minor}: run lab/binaries")
 
