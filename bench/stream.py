@@ -34,9 +34,11 @@ from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.txn import Put
 from tests.local.raw_etcd import RawCluster, found_binaries, kill_with_parent
+from tests.local.snapshot_lab import fill_in_bulk
 
-KEYS, WRITERS, PROBES = 5000, 16, 10
+KEYS, WRITERS, PROBES, BASES = 5000, 16, 10, 4
 STEADY, STEADY_RATE = 3000, 300  # events that come one by one, which costs most
+RECORDER = (*kill_with_parent(), ETCDPILOT, "backup", "stream")
 NO_FSYNC = "--unsafe-no-fsync"
 
 
@@ -54,6 +56,7 @@ def main() -> int:
             async with CoreClient(etcd.endpoints, tls, timeout=120) as client:
                 await measure_recorder(report, client, folder, options.revisions)
                 await measure_rebuild(report, client, folder, options.revisions, options.rounds)
+                await measure_new_bases(report, client, folder)
 
     with scratch() as folder:
         asyncio.run(measure(folder))
@@ -85,10 +88,9 @@ async def measure_recorder(report: Report, client: CoreClient, folder: Path, tot
     async def probe() -> list[float]:
         return [await delay_of_a_write() for _ in range(PROBES)]
 
-    words = [*kill_with_parent(), ETCDPILOT, "backup", "stream"]
     steady = min(STEADY, total // 2)
     with subprocess.Popen(
-        words, cwd=folder, env=plain_environment(), stdout=subprocess.DEVNULL
+        RECORDER, cwd=folder, env=plain_environment(), stdout=subprocess.DEVNULL
     ) as recorder:
         try:
             await delay_of_a_write()
@@ -145,6 +147,23 @@ async def measure_rebuild(
     ours = [each.seconds for each in costs]
     report.ratio(f"rebuild of {total:,} revisions", ours, [replay], "a replay", 1 / 50)
     report.limit("memory of the rebuild", max(x.mebibytes for x in costs) * 1.048576, 100, "MB")
+
+
+async def measure_new_bases(report: Report, client: CoreClient, folder: Path) -> None:
+    """The worst case for memory. Each new role brings a base, whose buffers must not add up."""
+    await fill_in_bulk(client, 8000, 5000)
+    with subprocess.Popen(
+        RECORDER, cwd=folder, env=plain_environment(), stdout=subprocess.PIPE
+    ) as recorder:
+        assert recorder.stdout is not None
+        try:
+            for number in range(BASES):
+                await client.auth.add_role(f"role-{number}")
+                next(line for line in recorder.stdout if b"as a new base" in line)
+            peak = peak_mebibytes(recorder.pid)
+        finally:
+            recorder.kill()
+    report.limit(f"recorder, {BASES} bases and 40 MB to catch up", peak * 1.048576, 100, "MB")
 
 
 def newest_revision(store: Path) -> int:

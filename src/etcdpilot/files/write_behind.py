@@ -9,7 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from types import TracebackType
 
-PIECE = 4 << 20
+PIECE = 1 << 20
 # A member may share the disk. Its WAL fsync would wait behind one large flush at the end.
 FLUSH_EVERY = 32 << 20
 MOST_BUFFERS = 512  # of one writev; the system allows 1024

@@ -18,6 +18,7 @@ from etcdpilot.backups.stream.following import OtherCluster
 from etcdpilot.backups.stream.mirroring import ChainMirror
 from etcdpilot.backups.stream.pruning import delete_segments, expired_segments
 from etcdpilot.backups.stream.recorder import Pace, Recorder, first_to_end
+from etcdpilot.libs.memory import return_large_blocks
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
@@ -160,6 +161,7 @@ async def record_selected(
     chosen: SelectedCluster, url: str | None, opening: Opening, report: Callable[[str], None]
 ) -> None:
     """To the store at `url`, or else to those of the cluster file."""
+    return_large_blocks()  # those of snapshots
     wanted, root = chosen.wanted, chosen.state
     stores = (store_of(wanted, root, url),) if url else stores_of(wanted, root)
     first, *others = (chains_in(each, wanted.name, root) for each in stores)

@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import Header
 
 # While the store fails, this much waits in memory. Then the watch pauses.
-MOST_WAITING, OVERHEAD = 8 << 20, 200
-A_SEGMENT = 2 << 20  # so much is written without waiting
+MOST_WAITING, OVERHEAD = 4 << 20, 200
+A_SEGMENT = 1 << 20  # so much is written without waiting
 MOST_MARKS = 600
 CALL_SECONDS, PAUSE_SECONDS = 2.0, 0.2
 FIRST_PATIENCE, LONGEST_PATIENCE = 1.5, 60.0  # for a watch that sends nothing, but is behind
