@@ -223,6 +223,7 @@ def test_of_two_controllers_in_different_places_one_works_and_the_other_names_it
         assert "restart" in said and "since" in said, said
     finally:
         assert first.wait(100) == 0
+    shutil.copytree(site.state, second.state, dirs_exist_ok=True)
     second.run("restart", "--yes")
     assert site.healthy()
 

@@ -73,6 +73,8 @@ def test_a_suspended_controller_changes_nothing_after_another_one_took_over(
     shutil.copytree(site.folder, second.folder, dirs_exist_ok=True)
     with suspended(site, "after:1", "member", "remove", "etcd-2", "--yes") as first:
         half_a_minute_passes(site)
+        assert "is outdated" in second.run("plan", code=3).stderr
+        shutil.copytree(site.state, second.state, dirs_exist_ok=True)
         taken_over = second.run("member", "remove", "etcd-1", "--yes")
     said, _ = first.communicate()
     assert voters(second) == {"etcd-0", "etcd-2"}, said
@@ -93,6 +95,7 @@ def test_a_command_stops_working_on_a_removed_host_after_another_controller_took
     shutil.copytree(site.folder, second.folder, dirs_exist_ok=True)
     with suspended(site, "after:3", "member", "remove", "etcd-2", "--yes") as first:
         half_a_minute_passes(site)
+        shutil.copytree(site.state, second.state, dirs_exist_ok=True)
         second.apply()
     said, _ = first.communicate()
     assert first.returncode == 4 and "Nothing was changed after that" in said, said

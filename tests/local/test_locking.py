@@ -72,6 +72,8 @@ def test_a_suspended_command_keeps_the_lock_of_a_local_cluster(
         first.send_signal(signal.SIGCONT)
         said, _ = first.communicate(timeout=60)
     assert first.returncode == 0, said
+    members = shutil.ignore_patterns("members")
+    shutil.copytree(cluster.state, copy, ignore=members, dirs_exist_ok=True)
     cluster.run("-f", str(cluster.file), "--state", str(copy), "restart", "--yes")
 
 

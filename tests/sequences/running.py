@@ -8,6 +8,7 @@ import os
 import pty
 import re
 import secrets
+import shutil
 import signal
 import subprocess
 import time
@@ -385,6 +386,9 @@ class Runner:
         confirmed = tuple(word for name in sorted(self.removed) for word in ("--remove", name))
         code, output = self.place.run(run_etcdpilot(*APPLY, *confirmed), PATIENCE, cwd=folder)
         self.note(APPLY, code, output)
+        if folder != self.place.folder:  # otherwise the first one is outdated from now on
+            newer, older = (each / ".etcdpilot" for each in (folder, self.place.folder))
+            shutil.copytree(newer, older, dirs_exist_ok=True)
 
     def begin_another(self, words: Words) -> None:
         if self.agreed.after(words) is None:

@@ -277,7 +277,12 @@ IN_PODS: dict[str, Any] = {
     "name": "prod",
     "etcd": {"version": "3.6.14"},
     "members": "3",
-    "backup": {"store": "s3://bucket/etcd", "secret": "s3-login", "stream": {"keep": "2d"}},
+    "backup": {
+        "store": "s3://bucket/etcd",
+        "secret": "s3-login",
+        "stream": {"keep": "2d"},
+        "copy": {"store": "s3://other/etcd", "secret": "other-login"},
+    },
     "hosts": {
         "kind": "kubernetes",
         "kubernetes": {

@@ -146,6 +146,8 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
     if not wanted.issues_certificates and wanted.abilities.records_generation:
         why = "The records of that cluster are in the other state directory."
         without = Remedy("If it is lost for good, take over without it:", THIS_COPY)
+        if way_to_free(inputs, names):  # that would bring a destroyed cluster back
+            without = Remedy()
     if wanted.pods is not None:
         return Refusal(
             f"The members of {wanted.name} exist, but the Secret {wanted.name}-state does not have their state.",
@@ -154,7 +156,7 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
                 "Import your copy of the state:",
                 Command("state import FILE"),
                 from_backup if wanted.backup and wanted.backup.recovery_key else "",
-                without,
+                without if wanted.issues_certificates else "",
             ),
             "I1",
             members=names,
