@@ -73,9 +73,12 @@ async def write_to_store(cluster: MaintainedCluster) -> None:
 
 
 async def read_keys(cluster: MaintainedCluster) -> None:
-    """SpecError if they are encrypted, and their passphrase is not there or wrong."""
+    """SpecError if they are encrypted, and their passphrase is not there or wrong, or if an
+    outside signer does not work."""
     from etcdpilot.applying.certificates import load
+    from etcdpilot.applying.signing import try_outside_signers
 
     state = StateFolder(cluster.root)
     for name in state.authorities():
         load(name, state)
+    await asyncio.to_thread(try_outside_signers, cluster.wanted)
