@@ -1,5 +1,6 @@
 """Measures how long the pages of the dashboard take to load, and how soon they show a change.
-Both are compared with `etcdctl endpoint status`.
+Both are compared with `etcdctl endpoint status`. The cluster has five members, and the dashboard
+30 days of history with as many events as it keeps.
 
     python -m bench.dashboard [--rounds 15] [--keys 1000000] [--etcd DIRECTORY]
 
@@ -11,10 +12,13 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from importlib import import_module
+from pathlib import Path
+from statistics import median
 from typing import Any
 
 from bench.harness import Report, command_line, in_turns, scratch, timed, wait_for
@@ -22,11 +26,22 @@ from bench.local_cluster import Etcdctl, add_etcd_option, etcd_words
 from etcdpilot import Client, Put
 from etcdpilot.etcd.channels import Tls
 from lab.readiness import browser
+from tests.dashboard_history import fill_history
 from tests.local.changing import Cluster
 from tests.local.dashboard_server import Server
 
 PAGE, CHANGE = 6.5, 20
-PAGES = {"overview": "", "members": "members", "keys": "keys", "space": "space"}
+LONGEST_PAGE = 300  # milliseconds
+PAGES = {
+    "overview": "",
+    "overview, 30 days": "?hours=720",
+    "members": "members",
+    "member, 30 days": "member?name=etcd-1&hours=720",
+    "timeline": "timeline",
+    "timeline, 30 days": "timeline?hours=720",
+    "keys": "keys",
+    "space": "space",
+}
 IN_ONE = 100  # keys that are written in one transaction
 
 
@@ -36,18 +51,27 @@ def main() -> int:
     options = parser.parse_args()
     report = Report()
     with scratch() as root:
-        cluster = Cluster.at(root).begin_with(3, *etcd_words(options.etcd))
+        cluster = Cluster.at(root).begin_with(5, *etcd_words(options.etcd))
         server = Server(cluster)
         try:
             asyncio.run(fill(cluster, options.keys))
             server.start()
             server.log_in()
+            add_history(server)
             measure(report, server, options.rounds)
         finally:
             if server.process is not None:
                 server.kill()
             cluster.destroy()
     return report.exit_code
+
+
+def add_history(server: Server) -> None:
+    def files() -> list[Path]:
+        return list(server.cluster.path.glob("state-home/etcdpilot/dashboard/history/*.sqlite"))
+
+    wait_for(lambda: bool(files()) and len(server.states()) == 5, "the first look")
+    fill_history(files()[0], list(server.states()), time.time())
 
 
 def client(cluster: Cluster) -> Client:
@@ -96,6 +120,8 @@ def measure(report: Report, server: Server, rounds: int) -> None:
         times = in_turns(rounds, ways | {alternative: status}, warm_up=True)
     for name in PAGES:
         report.ratio(f"page {name}", times[name], times[alternative], alternative, PAGE)
+    slowest = max(PAGES, key=lambda name: median(times[name]))
+    report.limit(f"the slowest page, {slowest}", 1000 * median(times[slowest]), LONGEST_PAGE, "ms")
     times = in_turns(rounds, {"ours": lambda: seconds_to_show_a_leader(server), "theirs": status})
     report.ratio("show a new leader", times["ours"], times["theirs"], alternative, CHANGE)
 

@@ -10,7 +10,7 @@ from html.parser import HTMLParser
 from itertools import pairwise
 
 FIELDS = ("input", "textarea", "select")
-NO_END = ("br", "hr", "input", "link", "meta")
+NO_END = ("br", "hr", "img", "input", "link", "meta")
 
 
 @dataclass

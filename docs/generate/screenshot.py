@@ -1,15 +1,15 @@
-"""Takes the picture of the dashboard: the plan that replaces a member of a real local cluster.
+"""Takes the picture of the dashboard: a real local cluster under load, whose leader is killed.
 
-`python -m docs.generate.screenshot FILE.webp`. It needs Playwright and Chromium, which `make lab`
-installs.
+`python -m docs.generate.screenshot FILE.webp`. It takes four minutes, and needs Playwright and
+Chromium, which `make lab` installs.
 """
 
 from __future__ import annotations
 
 import base64
-import shutil
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 from playwright.sync_api import sync_playwright
@@ -19,7 +19,8 @@ from tests.etcd_versions import all_versions
 from tests.local.changing import Cluster
 from tests.local.dashboard_server import Server
 
-WIDTH, HEIGHT = 1000, 905
+WIDTH, HEIGHT = 1440, 810
+BEFORE_SECONDS, AFTER_SECONDS = 170, 50
 
 
 def main(picture: Path) -> None:
@@ -29,11 +30,15 @@ def main(picture: Path) -> None:
     cluster = Cluster.at(Path(tempfile.mkdtemp(prefix="screenshot-")))
     server = Server(cluster)
     try:
-        cluster.begin_with(3, "--etcd", str(all_versions()[-1].directory))
-        cluster.kill("etcd-1")
-        shutil.rmtree(cluster.state / "members/etcd-1/data")
+        cluster.begin_with(5, "--etcd", str(all_versions()[-1].directory))
         server.start()
-        photograph(chromium, server.new_link(), picture)
+        with cluster.under_load():
+            time.sleep(BEFORE_SECONDS / 2)
+            cluster.run("backup", "save")
+            time.sleep(BEFORE_SECONDS / 2)
+            cluster.kill(cluster.leader())
+            time.sleep(AFTER_SECONDS)
+            photograph(chromium, server.new_link(), picture)
     finally:
         if server.process is not None:
             server.kill()
@@ -46,9 +51,7 @@ def photograph(chromium: str, login_link: str, picture: Path) -> None:
         window = driver.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
         page = window.new_page(viewport={"width": WIDTH, "height": HEIGHT})
         page.goto(login_link)
-        page.get_by_role("link", name="Members").click()
-        page.get_by_role("link", name="Replace etcd-1: show the plan").click()
-        page.get_by_role("button", name="Approve and carry out").wait_for()
+        page.locator(".verdict code").wait_for()
         # WebP is much smaller than PNG, and only Chromium's own protocol offers it.
         session = page.context.new_cdp_session(page)
         taken = session.send("Page.captureScreenshot", {"format": "webp", "quality": 80})

@@ -7,12 +7,16 @@ import json
 import signal
 import socket
 import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 from urllib.parse import urlencode
 
 import pytest
 
 from lab.probes import until
+from lab.readiness import browser
 from tests.local.changing import Cluster
 
 PATIENCE = 60.0
@@ -75,12 +79,44 @@ class Server:
     def approve(self, **action: str) -> str:
         """Make a plan, approve it, and return the page of the run."""
         path = f"/c/dev/plan.json?{urlencode(action)}"
-        plan = until(lambda: (found := self.document(path))["ready"] and found)
+        plan = until(lambda: (found := self.document(path))["ready"] and found, PATIENCE)
         assert plan["error"] is None and plan["plan"]["steps"], plan
         status, headers, _ = self.ask("POST", "/c/dev/plan", {**action, "approve": plan["approve"]})
         assert status == 303 and "/plans/" in headers["location"], headers
         return headers["location"]
 
     def ended(self, page: str) -> dict[str, Any]:
-        run = until(lambda: (found := self.document(f"{page}.json"))["ended"] and found)
+        run = until(
+            lambda: (found := self.document(f"{page}.json"))["ended"] and found, 3 * PATIENCE
+        )
         return dict(run)
+
+
+@contextmanager
+def chromium_at(server: Server) -> Iterator[Any]:
+    """A page of 1440 x 900 that has opened the login link. At the end, checks that no script has
+    failed, and that the browser has sent requests only to the dashboard."""
+    playwright = pytest.importorskip(
+        "playwright.sync_api", reason="Playwright is not installed: run `make lab`"
+    )
+    program = browser()
+    if program is None:
+        pytest.skip("no Chromium on this machine; lab/prepare installs it")
+    with playwright.sync_playwright() as driver:
+        started = driver.chromium.launch(executable_path=program, args=["--no-sandbox"])
+        found = started.new_page(viewport={"width": 1440, "height": 900})
+        found.set_default_timeout(PATIENCE * 1000)
+        playwright.expect.set_options(timeout=PATIENCE * 1000)
+        problems: list[str] = []
+        found.on("pageerror", lambda error: problems.append(str(error)))
+        found.on("request", lambda asked: problems.append(asked.url))
+        found.goto(server.new_link())
+        found.wait_for_url("**/")
+        yield found
+        started.close()
+        own = f"http://127.0.0.1:{server.port}/"
+        assert [each for each in problems if not each.startswith(own)] == []
+
+
+def expect(found: Any) -> Any:
+    return sys.modules["playwright.sync_api"].expect(found)

@@ -9,9 +9,9 @@ import pwd
 import re
 import shlex
 import socket
-import sys
 import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -19,12 +19,11 @@ from urllib.parse import quote
 import pytest
 
 from lab.probes import until
-from lab.readiness import browser
 from tests.accessibility import shortcomings
 from tests.etcd_versions import all_versions
 from tests.extent import LONG
 from tests.local.changing import Cluster
-from tests.local.dashboard_server import PATIENCE, Server
+from tests.local.dashboard_server import PATIENCE, Server, chromium_at, expect
 from tests.unit.test_suggested_commands import problem
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
@@ -166,6 +165,121 @@ def test_a_backup_is_taken_compared_and_restored(server: Server):
     assert "is not the name of this cluster" in refused[2]
 
 
+def keys_below(server: Server, prefix: str) -> dict[str, str]:
+    lines = server.cluster.run("ctl", "--", "get", "--prefix", prefix).out.splitlines()
+    return dict(zip(lines[::2], lines[1::2], strict=True))
+
+
+def undo_offer(server: Server, query: str) -> dict[str, Any]:
+    return dict(until(lambda: server.document(f"/c/dev/undo.json?{query}"), PATIENCE))
+
+
+def test_a_change_of_a_key_is_shown_first_and_warns_of_broken_json(server: Server):
+    address, new = "/c/dev/key?key=/json", {"name": "/json", "revision": "0", "value": '{"a": 1}'}
+    page = server.ask("POST", "/c/dev/key", {**new, "preview": "yes"})[2]
+    assert "no key → 8 B" in page and keys_below(server, "/json") == {}
+    assert server.ask("POST", "/c/dev/key", new)[0] == 303
+    assert "This key exists." in server.ask("POST", "/c/dev/key", {**new, "preview": "yes"})[2]
+    seen = str(
+        until(lambda: server.document("/c/dev/key.json?key=/json"))["versions"][-1]["revision"]
+    )
+    page = server.ask("POST", address, {"revision": seen, "value": '{"a": 2', "preview": "yes"})[2]
+    assert "the new one is not" in page and "+{&quot;a&quot;: 2" in page
+    assert shortcomings(page) == [] and keys_below(server, "/json") == {"/json": '{"a": 1}'}
+    assert server.ask("POST", address, {"revision": "1", "delete": "yes"})[0] == 400
+    assert server.ask("POST", address, {"revision": seen, "delete": "yes"})[0] == 303
+    assert keys_below(server, "/json") == {}
+
+
+def test_keys_are_found_by_name_and_have_sizes(server: Server):
+    for key, value in (("a/One", "1"), ("a/two", "22"), ("b/x", "3" * 3000), ("stone", "4444")):
+        server.cluster.run("kv", "put", f"/sized/{key}", value)
+
+    def sizes(query: str) -> dict[str, int | None]:
+        found = server.document(f"/c/dev/keys.json?prefix=/sized/{query}") or {"entries": ()}
+        return {each["path"].removeprefix("/sized/"): each["size"] for each in found["entries"]}
+
+    until(lambda: sizes("") == {"a/": 3, "b/": 3000, "stone": 4})
+    until(lambda: sizes("&find=one") == {"a/One": 1, "stone": 4})
+    largest = until(lambda: server.document("/c/dev/space.json?measure=yes")["prefixes"])[0]
+    assert largest["prefix"] == "/sized/b/"
+
+
+def test_only_the_keys_that_were_shown_are_undone_and_later_writes_are_kept(server: Server):
+    run = server.cluster.run
+    for name in "abc":
+        run("kv", "put", f"/undo/{name}", "old value")
+    revision = run("status", "-o", "json", code=None).document["cluster"]["revision"]
+    run("ctl", "--", "del", "--prefix", "/undo/")
+    run("kv", "put", "/undo/d", "new")
+    query = f"prefix=/undo/&revision={revision}&all=yes"
+    offer = undo_offer(server, query)
+    assert offer["counts"] == {"added": 3, "changed": 0, "removed": 1}
+    run("kv", "put", "/undo/b", "meanwhile")
+    assert server.ask("POST", f"/c/dev/undo?{query}", {"approve": "of another list"})[0] == 400
+    page = server.ask("POST", f"/c/dev/undo?{query}", {"approve": offer["approve"]})[2]
+    assert "3 of 4 keys changed" in page and "meanwhile: /undo/b" in page
+    assert keys_below(server, "/undo/") == {
+        "/undo/a": "old value",
+        "/undo/b": "meanwhile",
+        "/undo/c": "old value",
+    }
+    assert server.ask("POST", f"/c/dev/undo?{query}", {"approve": offer["approve"]})[0] == 400
+    until(lambda: any(x["kind"] == "keys" for x in server.document("/c/dev/timeline.json")))
+    (stored,) = server.cluster.path.glob("state-home/etcdpilot/dashboard/history/*.sqlite")
+    assert b"old value" not in stored.read_bytes() and b"/undo/" not in stored.read_bytes()
+
+
+def test_deleted_keys_come_back_from_a_time_that_the_dashboard_has_seen(server: Server):
+    server.cluster.run("kv", "put", "/timed/a", "there")
+    revision = server.cluster.run("status", "-o", "json", code=None).document["cluster"]["revision"]
+
+    def seen() -> list[float]:
+        readings = server.document("/c/dev/history.json?minutes=2")["readings"]
+        return [each["at"] for each in readings if each["revision"] >= revision]
+
+    moment = until(seen)[0] + 5
+    until(lambda: time.time() > moment + 2)
+    server.cluster.run("kv", "del", "/timed/a")
+    query = f"prefix=/timed/&at={quote(datetime.fromtimestamp(moment, UTC).isoformat())}"
+    offer = undo_offer(server, query)
+    server.ask("POST", f"/c/dev/undo?{query}", {"approve": offer["approve"]})
+    assert keys_below(server, "/timed/") == {"/timed/a": "there"}
+
+
+def test_deleted_keys_come_back_from_a_recorded_moment_that_etcd_has_compacted(server: Server):
+    run, recorder = server.cluster.run, server.cluster.begin("backup", "stream")
+
+    def recorded() -> int:
+        return max(
+            (x["last"] for x in run("backup", "list", "-o", "json").document["periods"]), default=0
+        )
+
+    try:
+        until(recorded, PATIENCE)
+        run("kv", "put", "/recorded/a", "there")
+        revision = run("status", "-o", "json", code=None).document["cluster"]["revision"]
+        run("kv", "del", "/recorded/a")
+        until(lambda: recorded() > revision, PATIENCE)
+    finally:
+        recorder.terminate()
+        recorder.communicate(timeout=PATIENCE)
+    run("ctl", "--", "compact", str(revision + 1))
+    query = f"prefix=/recorded/&revision={revision}"
+    offer = undo_offer(server, query)
+    assert "recorded changes" in offer["notes"][0]
+    server.ask("POST", f"/c/dev/undo?{query}", {"approve": offer["approve"]})
+    assert keys_below(server, "/recorded/") == {"/recorded/a": "there"}
+    assert until(lambda: server.document("/c/dev/backups.json")["periods"])
+
+
+def test_a_member_is_added_and_removed_through_plans(server: Server):
+    assert server.ended(server.approve(do="add", member="etcd-3"))["error"] is None
+    until(lambda: server.states().get("etcd-3") == "voting")
+    assert server.ended(server.approve(do="remove", member="etcd-3"))["error"] is None
+    until(lambda: set(server.states()) == {"etcd-0", "etcd-1", "etcd-2"})
+
+
 @pytest.mark.timeout(4000)
 def test_ten_open_pages_do_not_make_memory_grow(server: Server):
     """Takes a few seconds, and in the long form an hour."""
@@ -211,32 +325,8 @@ def test_the_command_that_a_page_names_exists(server: Server, place: str):
 
 @pytest.fixture(scope="module")
 def page(server: Server) -> Iterator[Any]:
-    """A page of a browser that has opened the login link. At the end, checks that no script failed,
-    and that the browser sent requests only to the dashboard."""
-    playwright = pytest.importorskip(
-        "playwright.sync_api", reason="Playwright is not installed: run `make lab`"
-    )
-    program = browser()
-    if program is None:
-        pytest.skip("no Chromium on this machine; lab/prepare installs it")
-    with playwright.sync_playwright() as driver:
-        started = driver.chromium.launch(executable_path=program, args=["--no-sandbox"])
-        found = started.new_page()
-        found.set_default_timeout(PATIENCE * 1000)
-        playwright.expect.set_options(timeout=PATIENCE * 1000)
-        problems: list[str] = []
-        found.on("pageerror", lambda error: problems.append(str(error)))
-        found.on("request", lambda asked: problems.append(asked.url))
-        found.goto(server.new_link())
-        found.wait_for_url("**/")
+    with chromium_at(server) as found:
         yield found
-        started.close()
-        own = f"http://127.0.0.1:{server.port}/"
-        assert [each for each in problems if not each.startswith(own)] == []
-
-
-def expect(found: Any) -> Any:
-    return sys.modules["playwright.sync_api"].expect(found)
 
 
 def test_a_newcomer_replaces_a_dead_member_and_brings_back_a_value(server: Server, page: Any):
@@ -244,19 +334,42 @@ def test_a_newcomer_replaces_a_dead_member_and_brings_back_a_value(server: Serve
     server.cluster.run("kv", "put", "/app/colour", "red")
     server.cluster.kill("etcd-1")
     expect(page.get_by_role("status").first).to_contain_text("etcd-1 is down")
-    page.get_by_role("link", name="Members").click()
+    page.get_by_role("link", name="Members", exact=True).click()
     page.get_by_role("link", name="Replace etcd-1: show the plan").click()
     page.get_by_role("button", name="Approve and carry out").click()
     expect(page.get_by_role("status").first).to_contain_text("done")
 
-    page.get_by_role("link", name="Keys").click()
+    expect(page.locator(".steps")).to_have_count(1)
+
+    page.get_by_role("link", name="Keys", exact=True).click()
     page.get_by_role("link", name="/app/").click()
     page.get_by_role("link", name="colour").click()
     page.get_by_role("link", name="Show the value").click()
     expect(page.get_by_role("textbox", name="New value")).to_have_value("red")
     page.get_by_role("button", name="Put the value of revision").last.click()
+    expect(page.locator(".removed")).to_have_text("-red")
+    page.get_by_role("button", name="Write").click()
     expect(page.get_by_role("textbox", name="New value")).to_have_value("green")
     assert "green" in server.cluster.run("kv", "get", "/app/colour").out
+
+
+def test_deleted_keys_come_back_from_a_backup_of_the_command_line(server: Server, page: Any):
+    run = server.cluster.run
+    for name in "ab":
+        run("kv", "put", f"/routes/{name}", f"to {name}")
+    page.goto(f"http://127.0.0.1:{server.port}/c/dev/backups")
+    run("backup", "save")
+    revision = run("status", "-o", "json", code=None).document["cluster"]["revision"]
+    run("ctl", "--", "del", "--prefix", "/routes/")
+    page.get_by_role(
+        "link", name=f"Compare with now: the backup of revision {revision}"
+    ).first.click()
+    page.get_by_role("link", name="Bring back the keys below /routes/").click()
+    page.get_by_role("link", name="Show the values").click()
+    expect(page.locator(".added").first).to_have_text("+to a")
+    page.get_by_role("button", name="Bring back 2 keys").click()
+    expect(page.get_by_role("status").first).to_contain_text("2 of 2 keys brought back")
+    assert keys_below(server, "/routes/") == {"/routes/a": "to a", "/routes/b": "to b"}
 
 
 def test_the_keyboard_alone_reaches_everything_in_the_order_of_the_page(server: Server, page: Any):
@@ -292,7 +405,7 @@ def test_a_newcomer_runs_an_upgrade_to_the_end(server: Server, page: Any):
     page.goto(f"http://127.0.0.1:{server.port}/c/dev/members")
     page.get_by_label("Release of etcd").fill(newer[-1].version)
     page.get_by_label("Directory that contains this etcd").fill(str(newer[-1].directory))
-    page.get_by_role("button", name="Show the plan").click()
+    page.get_by_role("button", name="Plan the upgrade").click()
     page.get_by_role("button", name="Approve and carry out").click()
     expect(page.get_by_role("status").first).to_contain_text("done")
     assert {row["version"] for row in server.cluster.rows().values()} == {newer[-1].version}

@@ -10,8 +10,9 @@ import pytest
 
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.features.dashboard.command import watched
+from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.news import News
-from etcdpilot.features.dashboard.pages.overview import findings_view, verdict
+from etcdpilot.features.dashboard.pages.overview import findings_view
 from etcdpilot.workflows.status import status_of_cluster
 from tests.simulation import advice, company
 from tests.simulation.actions import fault, lose_state

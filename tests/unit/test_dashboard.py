@@ -12,6 +12,7 @@ import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import click
 import pytest
@@ -19,6 +20,7 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.console.endpoints import ExternalCluster
+from etcdpilot.console.status import quorum_text
 from etcdpilot.features.dashboard import command
 from etcdpilot.features.dashboard.access import LINK_SECONDS, Logins, user_of
 from etcdpilot.features.dashboard.actions import (
@@ -28,16 +30,16 @@ from etcdpilot.features.dashboard.actions import (
     continuation,
     suggested_action,
 )
-from etcdpilot.features.dashboard.changes import Watchbook
+from etcdpilot.features.dashboard.changes import sight_of
 from etcdpilot.features.dashboard.clusters import WatchedCluster
+from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.html import tag
 from etcdpilot.features.dashboard.layout import MENU
 from etcdpilot.features.dashboard.news import News
-from etcdpilot.features.dashboard.pages.keys import KeyView, key_document, key_view
-from etcdpilot.features.dashboard.pages.overview import verdict
+from etcdpilot.features.dashboard.pages.key import KeyView, key_document, key_view, versions_view
 from etcdpilot.features.dashboard.proposals import PlanForAction, digest
-from etcdpilot.features.dashboard.samples import MOST, Samples
-from etcdpilot.features.dashboard.server import FILES, Dashboard
+from etcdpilot.features.dashboard.readings import MemberReading
+from etcdpilot.features.dashboard.server import FILES, PAGES, Dashboard
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
@@ -58,6 +60,7 @@ from tests.asgi import Answer, ask
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
 WELL = Membership.from_states(dict.fromkeys(NAMES, MemberState.VOTING))
+PLACES = (*(place for place, _ in MENU), "member?name=etcd-1", "undo")
 SAME_SITE = {"origin": "http://127.0.0.1:8390"}
 
 
@@ -89,7 +92,6 @@ def cluster(tmp_path: Path) -> WatchedCluster:
 
     found = WatchedCluster("prod", choose, ExternalCluster(), Selection(), News(), name="prod")
     found.status, found.root = status(), tmp_path / "state"
-    found.samples.take(found.status, time.time())
     return found
 
 
@@ -297,7 +299,7 @@ async def test_a_read_only_dashboard_refuses_every_change(
 
 
 async def test_pages_load_nothing_from_other_servers(browser: Browser) -> None:
-    for place, _ in MENU:
+    for place in PLACES:
         answer = await browser.get(f"/c/prod/{place}")
         assert "default-src 'none'" in answer.headers["content-security-policy"]
         assert not re.findall(r'(?:src|href|action)="(?!/|#)', answer.text)
@@ -311,7 +313,17 @@ async def test_names_from_the_cluster_are_escaped_in_pages(
     bad = "<script>alert(1)</script>"
     row = MemberRow(bad, "1", "down", (), (), errors=(bad,))
     cluster.status = Status("prod", "1", 1, None, Quorum(1, 0), None, (row,), (bad,))
-    for place, _ in MENU:
+    now, word = time.time(), quote(bad)
+    cluster.writer.history.record(now, sight_of(cluster.status), [MemberReading(now, bad, size=1)])
+    asked = (
+        f"member?name={word}",
+        f"keys?find={word}&prefix={word}",
+        f"timeline?from={word}",
+        f"undo?prefix={word}&at={word}",
+        f"key?new=yes&prefix={word}",
+        f"backup?name={word}",
+    )
+    for place in (*PLACES, *asked):
         assert bad not in (await browser.get(f"/c/prod/{place}")).text
     assert tag("p", bad, title='"').startswith('<p title="&quot;">&lt;script')
 
@@ -320,28 +332,29 @@ async def test_names_from_the_cluster_are_escaped_in_pages(
 
 
 async def test_every_page_shows_a_command_and_is_available_as_json(browser: Browser) -> None:
-    for place, _ in MENU:
+    for place in PLACES:
         page = await browser.get(f"/c/prod/{place}")
         assert page.status == 200 and "etcdpilot " in page.text
-        answer = await browser.get(f"/c/prod/{place or 'overview'}.json")
+        name, _, query = place.partition("?")
+        answer = await browser.get(f"/c/prod/{name or 'overview'}.json?{query}")
         assert answer.status == 200 and answer.headers["content-type"] == "application/json"
 
 
 def test_the_overview_says_what_is_wrong(cluster: WatchedCluster) -> None:
     assert "healthy" in verdict(cluster)[1]
     cluster.status = status(("etcd-2",))
-    assert verdict(cluster) == ("bad", "prod works, but etcd-2 is down.")
+    assert verdict(cluster) == ("bad", "prod works, but etcd-2 is down.", "Degraded")
     cluster.status = status(("etcd-1", "etcd-2"), None)
     assert "cannot accept writes" in verdict(cluster)[1]
     cluster.problem = HostFailed("prod", "prod does not answer.")
-    assert verdict(cluster) == ("bad", "prod does not answer.")
+    assert verdict(cluster) == ("bad", "prod does not answer.", "Unknown")
 
 
 async def test_pages_load_before_the_cluster_has_answered(
     browser: Browser, cluster: WatchedCluster
 ) -> None:
     cluster.status, cluster.root = None, None
-    for place, _ in MENU:
+    for place in PLACES:
         began = time.monotonic()
         assert (await browser.get(f"/c/prod/{place}")).status == 200, place
         assert time.monotonic() - began < 5
@@ -364,13 +377,18 @@ async def test_an_error_as_json_selects_the_cluster_of_its_page(
     def fail(*_: object, **__: object) -> None:
         raise HostFailed("prod", "No.", remedy=Remedy(Command("apply")))
 
-    monkeypatch.setattr("etcdpilot.features.dashboard.server.members_page", fail)
+    monkeypatch.setitem(PAGES, "members", fail)
     cluster.selection = Selection("prod.yaml")
     assert "etcdpilot apply -f prod.yaml" in (await browser.get("/c/prod/members.json")).text
 
 
 async def test_unknown_pages_and_clusters_get_404(browser: Browser) -> None:
-    for path in ("/c/prod/nothing", "/c/other/members", "/c/prod/plans/20260131T140500Z-00000000"):
+    for path in (
+        "/c/prod/nothing",
+        "/c/other/members",
+        "/c/prod/member?name=x",
+        "/c/prod/plans/20260131T140500Z-00000000",
+    ):
         assert (await browser.get(path)).status == 404, path
 
 
@@ -383,9 +401,9 @@ SECRET = (
 def test_secrets_are_shown_only_on_request(cluster: WatchedCluster, show: str) -> None:
     kv = KeyValue(b"/registry/secrets/default/db", SECRET, 1, 1, 1, 0)
     found = KeyView(kv, (WatchEvent(EventType.PUT, kv),))
-    page = key_view(cluster, kv.key, found, show, changes=True)
+    pages = [view(cluster, kv.key, found, show, changes=True) for view in (key_view, versions_view)]
     document = key_document(kv.key, found, shown=bool(show), secrets=show == "secrets")
-    for text in (page, str(document)):
+    for text in (*pages, str(document)):
         assert ("aHVudGVyMg==" in text) == (show == "secrets")
 
 
@@ -405,7 +423,9 @@ def test_every_action_shows_a_command_that_exists(do: str) -> None:
         command.parse_args(click.Context(command, parent=context), words)
 
 
-@pytest.mark.parametrize("do", ["apply", "replace", "remove", "move-leader", "restart", "defrag"])
+@pytest.mark.parametrize(
+    "do", ["apply", "start", "replace", "remove", "move-leader", "restart", "defrag"]
+)
 def test_a_command_in_a_finding_links_to_its_plan(do: str) -> None:
     found = action_of(DashboardAction(do, "etcd-1").command)
     assert found is not None and found.do == do
@@ -443,7 +463,8 @@ async def test_a_plan_is_shown_with_its_steps_and_quorum_before_approval(
     proposal.error, proposal.plan = None, outline(Plan("prod", WELL, tuple(steps)))
     page = await browser.get(f"/c/prod/plan?{action.query}")
     assert "Approve and carry out 1 step" in page.text
-    assert "2 of 3 voters answer, one more failure stops writes" in page.text
+    assert quorum_text(Quorum(3, 2)) in page.text
+    assert page.text.index("restart etcd-1") < page.text.index("Approve and carry out")
     assert shortcomings(page.text) == []
 
 
@@ -460,30 +481,6 @@ def test_a_plan_that_is_not_ready_cannot_be_approved() -> None:
     assert not PlanForAction(DashboardAction("apply")).may_be_approved
 
 
-# Samples
-
-
-def test_the_number_of_stored_samples_is_limited() -> None:
-    samples = Samples()
-    for number in range(20_000):
-        samples.take(status(), number * 5.0)
-    assert len(samples.taken) <= MOST
-    assert samples.taken[0].at == 0 and samples.taken[-1].at > 90_000
-
-
-def test_new_leaders_and_failed_members_are_listed() -> None:
-    book = Watchbook()
-    for number, each in enumerate(
-        (status(), status(("etcd-0",), "etcd-1"), status(leader="etcd-1"))
-    ):
-        book.compare(each, number)
-    assert [each.what for each in book.noticed] == [
-        "etcd-1 leads, after etcd-0",
-        "etcd-0 is down, and was voting",
-        "etcd-0 is voting, and was down",
-    ]
-
-
 # Accessibility
 
 
@@ -493,7 +490,7 @@ async def test_pages_can_be_used_with_a_screen_reader_and_the_keyboard(
 ) -> None:
     if state != "well":
         cluster.status = status(("etcd-2",)) if state == "broken" else None
-    for place, _ in MENU:
+    for place in PLACES:
         page = await browser.get(f"/c/prod/{place}")
         assert shortcomings(page.text) == [], place
 
@@ -503,7 +500,10 @@ def test_colours_have_enough_contrast() -> None:
     themes = [dict(re.findall(r"--([\w-]+): (#\w{6})", part)) for part in style.split("@media")[:2]]
     assert len(themes) == 2 and all(len(theme) > 10 for theme in themes)
     for theme in themes:
-        for ground in ("page", "card", "code"):
+        for ground in ("page", "card", "code", "good-ground", "warn-ground", "bad-ground"):
             for ink in ("text", "quiet", "link", "good", "warn", "bad", "work"):
                 assert contrast(theme[ink], theme[ground]) >= 4.5, (ink, ground)
         assert contrast(theme["on-accent"], theme["accent"]) >= 4.5
+        assert contrast(theme["on-accent"], theme["bad"]) >= 4.5
+        for line in ("edge", *(f"m{number}" for number in range(7))):
+            assert contrast(theme[line], theme["card"]) >= 3, line

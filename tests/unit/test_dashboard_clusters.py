@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.command import watched
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.model.selection import Selection
+from tests.unit.test_dashboard import status
 
 MANAGED = {
     "name": "prod",
@@ -78,7 +80,31 @@ async def test_the_cluster_is_examined_again_after_its_connections_were_closed(
             raise RuntimeError("The client is closed.")
         examined.set()
 
-    following = asyncio.create_task(cluster._again(look, 60))
+    following = asyncio.create_task(cluster._again(look, lambda: 60))
     async with asyncio.timeout(5):
         await examined.wait()
     following.cancel()
+
+
+@pytest.mark.parametrize(
+    ("answers", "shown"),
+    [
+        (["unreachable", "voting"], "voting"),
+        (["unreachable"] * 2, "unreachable"),
+        (["down"], "down"),
+    ],
+)
+async def test_a_member_that_answers_late_once_is_not_said_to_have_failed(
+    monkeypatch: pytest.MonkeyPatch, answers: list[str], shown: str
+) -> None:
+    waiting = list(answers)
+
+    async def look(_context: object) -> object:
+        state = waiting.pop(0)
+        found = status(() if state == "voting" else ("etcd-0",))
+        return replace(found, members=(replace(found.members[0], state=state), *found.members[1:]))
+
+    monkeypatch.setattr("etcdpilot.features.dashboard.clusters.status_of_cluster", look)
+    cluster = WatchedCluster("prod", ExternalCluster, ExternalCluster(), Selection(), News())
+    found = await cluster._confirmed_look(None)
+    assert found.members[0].state == shown and not waiting

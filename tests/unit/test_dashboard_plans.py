@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -18,7 +19,7 @@ from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.plans import approval, run_page
 from etcdpilot.features.dashboard.proposals import Approving, PlanForAction, Planner, digest
 from etcdpilot.model.errors import HostFailed, Refused
-from etcdpilot.model.plans.events import Started
+from etcdpilot.model.plans.events import Done, Started
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.runs import outline
 from etcdpilot.model.selection import Selection
@@ -139,3 +140,19 @@ def test_the_command_on_the_page_of_a_change_is_for_the_same_cluster(
     (recorded,) = runs(cluster.root)
     page = run_page(cluster, Planner(cluster), recorded.id, changes=False)
     assert page.command.line(cluster.selection) == "etcdpilot restart -f prod.yaml"
+
+
+def test_the_plans_of_one_change_are_one_list_in_the_order_of_their_steps(
+    cluster: WatchedCluster,
+) -> None:
+    assert cluster.root is not None
+    steps = [RestartMember(f"etcd-{number}", "it was requested") for number in (2, 0, 1)]
+    record = RunRecord(StateFolder(cluster.root), "restart", lambda: NOW)
+    for planned, done in ((steps, 1), (steps[1:2], 1), (steps[2:], 1)):
+        record.begin(Plan("prod", WELL, tuple(planned_steps(planned, WELL))))
+        record.note(Done(done, planned[0], 1.0))
+    record.end(None)
+    (recorded,) = runs(cluster.root)
+    shown = dict(run_page(cluster, Planner(cluster), recorded.id, changes=False).parts)["steps"]
+    assert re.findall(r"<strong>restart (etcd-\d)", shown) == ["etcd-2", "etcd-0", "etcd-1"]
+    assert shown.count("<ol") == shown.count("Before: ") == shown.count("planned again") == 1

@@ -22,3 +22,23 @@ async def test_an_answer_from_before_a_change_is_not_shown_afterwards() -> None:
     questions.forget_all()
     may_answer.set()
     assert await questions.ask("key", quick) == "after the change"
+
+
+async def test_a_page_that_updates_itself_keeps_its_answer_until_the_next_one_is_there() -> None:
+    questions, may_answer = Questions(News()), asyncio.Event()
+
+    async def first() -> str:
+        return "first"
+
+    async def second() -> str:
+        await may_answer.wait()
+        return "second"
+
+    assert await questions.ask("key", first) == "first"
+    for asked in questions._asked.values():
+        asked.asked = asked.answered = asked.answered - 100
+    assert await questions.ask("key", second, is_update=True, kept=1000) == "first"
+    assert await questions.ask("key", second, is_update=True) == "first"
+    assert await questions.ask("key", second) is None
+    may_answer.set()
+    assert await questions.ask("key", second) == "second"

@@ -2,6 +2,7 @@
 there.
 
 server.py answers requests, access.py decides who may ask, clusters.py keeps looking at each
-cluster, actions.py names what can be planned, and pages/ has a file for each page. The server
-writes all HTML. The only script, files/page.js, replaces the parts of a page that have changed.
+cluster, history.py stores what it has seen, health.py judges it, actions.py names what can be
+planned, and pages/ has a file for each page. The server writes all HTML. The only script,
+files/page.js, updates the parts of a page that have changed, and shows the values of charts.
 """

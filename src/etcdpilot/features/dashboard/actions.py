@@ -45,6 +45,11 @@ class DashboardAction:
         return self.names if self.do == "remove" else ()
 
     @property
+    def is_dangerous(self) -> bool:
+        """Whether data leaves the cluster."""
+        return self.do in ("restore", "remove", "replace")
+
+    @property
     def query(self) -> str:
         given = {each.name: getattr(self, each.name) for each in fields(self)}
         return urlencode({name: value for name, value in given.items() if value})
@@ -60,6 +65,10 @@ class DashboardAction:
     def command(self) -> Command:
         """The command that does the same."""
         match self.do:
+            case "start":
+                return Command("up")
+            case "add":
+                return Command("member add {} {}", self.member, [self.host] if self.host else [])
             case "replace":
                 return Command(
                     "member replace {} {}", self.member, [self.host] if self.host else []
@@ -88,15 +97,17 @@ class DashboardAction:
 # Words for people, and the field that completes them.
 TITLES = {
     "apply": ("Make the cluster match its file", ""),
+    "start": ("Start the stopped members", ""),
+    "add": ("Add", "member"),
     "replace": ("Replace", "member"),
     "remove": ("Remove", "member"),
-    "move-leader": ("Hand the leadership to", "member"),
+    "move-leader": ("Move the leadership to", "member"),
     "restart": ("Restart", "member"),
     "defrag": ("Defragment", "member"),
     "upgrade": ("Upgrade to", "version"),
     "restore": ("Restore", "backup"),
     "renew": ("Renew the certificates", ""),
-    "rotate-ca": ("Replace the CAs, up to and including phase", "phase"),
+    "rotate-ca": ("Rotate the CAs, up to and including phase", "phase"),
 }
 
 
@@ -106,6 +117,8 @@ def read_action(given: Mapping[str, object]) -> DashboardAction:
         **{each.name: str(given.get(each.name, "")).strip() for each in fields(DashboardAction)}
     )
     assert found.title
+    if found.do in ("add", "remove", "replace") and not found.member:
+        raise SpecError("The name of the member is missing.")
     return found
 
 
@@ -116,6 +129,8 @@ def action_of(command: Command) -> DashboardAction | None:
             return DashboardAction("apply")
         case ("member replace" | "member remove" | "member move-leader", (str(name), *_)):
             return DashboardAction(command.verb.removeprefix("member "), name)
+        case ("up", ()):
+            return DashboardAction("start")
         case ("restart" | "defrag" | "restore", _):
             return DashboardAction(command.verb)
         case ("upgrade", (str(version), *_)):
@@ -168,20 +183,31 @@ async def change_for(action: DashboardAction, cluster: WatchedCluster) -> AsyncI
         async with restore_change(action, cluster) as change:
             yield change
         return
-    yield simple_change(action)
+    yield addition(action, cluster) if action.do == "add" else simple_change(action)
+
+
+def addition(action: DashboardAction, cluster: WatchedCluster) -> Change:
+    from etcdpilot.workflows import members
+
+    chosen = cluster.choose()
+    assert not isinstance(chosen, ExternalCluster)
+    name, host, peer_port = members.newcomer(chosen.wanted, action.member, action.host or None)
+    return members.add(name, host, None, peer_port)
 
 
 def simple_change(action: DashboardAction) -> Change:
     from etcdpilot.planning.commands.space import Worth
-    from etcdpilot.workflows import certificates, members, rolling, space
+    from etcdpilot.workflows import certificates, members, operations, rolling, space
     from etcdpilot.workflows.ca_rotation import CaRotation
-    from etcdpilot.workflows.execute import Change
+    from etcdpilot.workflows.execute import Change, Goal
     from etcdpilot.workflows.upgrade import upgrade_to
 
     names = frozenset(action.names)
     match action.do:
         case "apply":
             return Change("apply")
+        case "start":
+            return Change("up", plan=operations.start, goal=Goal.KEEP_HEALTHY)
         case "replace":
             return members.replace(action.member, action.host or None, frozenset())
         case "remove":

@@ -1,117 +1,194 @@
-"""Graphs as SVG. Each has a sentence for those who do not see it."""
+"""Charts as SVG. Their texts are placed in percent and only the curves are stretched, so that
+labels have the same size on every screen. Each has a sentence for those who do not see it."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from datetime import datetime
+import json
+import math
+from collections.abc import Iterator, Sequence
+from datetime import datetime, timedelta
+from typing import NamedTuple
 
-from etcdpilot.features.dashboard.html import Html, tag
+from etcdpilot.features.dashboard.history import DAY
+from etcdpilot.features.dashboard.html import Content, Html, tag
+from etcdpilot.features.dashboard.periods import HOUR, ShownPeriod
+from etcdpilot.model.units import milliseconds, size
 
-WIDTH, HEIGHT, LEFT, BOTTOM = 960, 220, 78, 26
-Point = tuple[float, float]  # seconds since 1970, and the value
-
-
-@dataclass(frozen=True, slots=True)
-class Axis:
-    """From the first to the last second of a graph."""
-
-    begin: float
-    end: float
-
-    def place(self, at: float) -> float:
-        share = (at - self.begin) / max(1.0, self.end - self.begin)
-        return round(LEFT + share * (WIDTH - LEFT - 10), 1)
-
-    def ticks(self) -> list[float]:
-        return [self.begin + (self.end - self.begin) * part / 4 for part in range(5)]
-
-    def label(self, at: float) -> str:
-        told = datetime.fromtimestamp(at).astimezone()
-        length = self.end - self.begin
-        if length > 36 * 3600:
-            return f"{told:%m-%d %H:%M}"
-        return f"{told:%H:%M}" if length > 600 else f"{told:%H:%M:%S}"
+SIDE = 1000  # of the square in which curves are drawn
+TIME_STEPS = (
+    *(15, 30, 60, 120, 300, 600, 900, 1800),
+    *(hours * HOUR for hours in (1, 2, 3, 6, 12)),
+    *(days * DAY for days in (1, 2, 7, 14, 30, 90)),
+)
+MOST_TIMES = 6
+NEAR = 2.5  # times the highest value, up to which a limit is drawn
+LEAST_TOP = {"seconds": 0.001, "bytes": 1024.0, "rate": 1.0, "cores": 0.01}
 
 
-def line_graph(
+class Curve(NamedTuple):
+    """One value for each point of a period. `colour`: the number of its member."""
+
+    name: str
+    colour: int
+    values: Sequence[float | None]
+
+
+def shown_value(value: float | None, unit: str) -> str:
+    """page.js has the same forms."""
+    if value is None:
+        return "–"
+    match unit:
+        case "seconds":
+            return f"{value:.1f} s" if value >= 1 else milliseconds(value)
+        case "bytes":
+            return size(value)
+        case "cores":
+            return f"{value * 100:.0f} %" if value >= 0.1 else f"{value * 100:.1f} %"
+        case _:
+            return f"{value:,.0f}/s" if value >= 10 else f"{value:.1f}/s"
+
+
+def value_ticks(highest: float, unit: str) -> list[tuple[float, str]]:
+    """From 0 to above the highest value, in two to four round steps."""
+    highest = max(highest, LEAST_TOP[unit])
+    scale, word = 1.0, ""
+    if unit == "bytes":
+        power = min(4, int(math.log(highest, 1024)))
+        scale, word = 1024.0**power, " " + ("B", "KiB", "MiB", "GiB", "TiB")[power]
+    elif unit == "seconds":
+        scale, word = (1.0, " s") if highest > 1 else (0.001, " ms")
+    elif unit == "cores":
+        scale, word = 0.01, " %"
+    top = highest / scale
+    decade = 10.0 ** math.floor(math.log10(top / 4))
+    step = next(each * decade for each in (1, 2, 5, 10) if each * decade * 4 >= top)
+    numbers = [round(step * place, 6) for place in range(math.ceil(top / step - 1e-9) + 1)]
+    return [(each * scale, f"{each:,.15g}{word}" if each else "0") for each in numbers]
+
+
+def time_ticks(period: ShownPeriod) -> Iterator[tuple[float, str]]:
+    """At round times of the local clock."""
+    length = period.end - period.begin
+    step = next((x for x in TIME_STEPS if length / x <= MOST_TIMES), TIME_STEPS[-1])
+    first = datetime.fromtimestamp(period.begin)
+    at = first.replace(hour=0, minute=0, second=0)
+    at += timedelta(seconds=math.ceil((first - at).total_seconds() / step) * step)
+    while (seconds := at.timestamp()) <= period.end:
+        is_day = step >= DAY or (step >= HOUR and at.hour == 0)
+        clock = f"{at:%H:%M}" if step >= 60 else f"{at:%H:%M:%S}"
+        yield seconds, f"{at:%b} {at.day}" if is_day else clock
+        at += timedelta(seconds=step)
+
+
+def chart(
     title: str,
-    points: Sequence[Point],
-    axis: Axis,
-    told: Callable[[int], str],
+    unit: str,
+    curves: Sequence[Curve],
+    period: ShownPeriod,
+    marks: Html,
     *,
-    limit: float | None = None,
-    height: int = HEIGHT,
+    limit: float = 0,
+    empty: str = "No data in this time",
 ) -> Html:
-    """The values as an area; `limit` is a line that they should not reach."""
-    top = max([value for _, value in points] + ([limit] if limit else []) + [2]) * 1.05
-    room = height - BOTTOM
-
-    def down(value: float) -> float:
-        return round(room - value / top * (room - 12), 1)
-
-    places = [(axis.place(at), down(value)) for at, value in points]
-    curve = " ".join(f"{x},{y}" for x, y in places)
-    drawn = [grid(axis, height)]
-    for share in (0.0, 0.5, 1.0):
-        value = top / 1.05 * share
-        drawn.append(
-            tag("text", told(round(value)), x=LEFT - 8, y=down(value) + 4, text_anchor="end")
-        )
-    if places:
-        area = f"{places[0][0]},{room} {curve} {places[-1][0]},{room}"
-        drawn += [
-            tag("polygon", points=area, class_="area"),
-            tag("polyline", points=curve, class_="curve"),
-        ]
-    if limit:
-        y = down(limit)
-        drawn.append(tag("line", x1=LEFT, x2=WIDTH - 10, y1=y, y2=y, class_="limit"))
-    return picture(title, drawn, height)
-
-
-def grid(axis: Axis, height: int) -> Html:
-    lines = []
-    for at in axis.ticks():
-        x = axis.place(at)
-        lines.append(tag("line", x1=x, x2=x, y1=8, y2=height - BOTTOM, class_="grid"))
-        anchor = "end" if at == axis.end else "middle"
-        lines.append(tag("text", axis.label(at), x=x, y=height - 8, text_anchor=anchor))
-    return tag("g", lines)
-
-
-def marks(title: str, times: Sequence[tuple[float, str, bool]], axis: Axis) -> Html:
-    """One line for each event: when, its number in the list below, and whether it is bad."""
-    height = 70
-    drawn = [grid(axis, height)]
-    taken = -99.0
-    for at, name, bad in times:
-        x = axis.place(at)
-        drawn.append(
-            tag("line", x1=x, x2=x, y1=22, y2=height - BOTTOM, class_=f"mark {'bad' * bad}")
-        )
-        if x - taken > 16:
-            drawn.append(tag("text", name, x=x, y=18, text_anchor="middle"))
-            taken = x
-    return picture(title, drawn, height)
-
-
-def bar(title: str, parts: Sequence[tuple[str, float]], whole: float) -> Html:
-    """Parts of a whole, one after the other: (class, value)."""
-    x, drawn = 0.0, [tag("rect", x=0, y=0, width=WIDTH, height=26, class_="free")]
-    for kind, value in parts:
-        width = value / whole * WIDTH if whole else 0
-        drawn.append(tag("rect", x=round(x, 1), y=0, width=round(width, 1), height=26, class_=kind))
-        x += width
-    return picture(title, drawn, 26)
-
-
-def picture(title: str, drawn: Sequence[Html], height: int) -> Html:
+    """`marks`: drawn behind the curves. `limit` is drawn once a curve comes near it."""
+    highest = max((x for curve in curves for x in curve.values if x is not None), default=None)
+    limit = limit if 0 < limit < NEAR * (highest or 0) else 0
+    ticks = value_ticks(1.03 * max(highest or 0, limit), unit)
+    top = ticks[-1][0]
+    paths = [
+        tag("path", d=path_of(x.values, top, period), class_=f"curve m{x.colour}") for x in curves
+    ]
+    drawn: list[Content] = [
+        axes(ticks if highest is not None else ticks[:1], top, period),
+        tag("svg", marks, paths, viewBox=f"0 0 {SIDE} {SIDE}", preserveAspectRatio="none"),
+        limit_line(limit, top) if limit else None,
+        tag("text", empty, x="50%", y="50%", text_anchor="middle") if highest is None else None,
+    ]
+    summary = empty if highest is None else f"max {shown_value(highest, unit)}"
+    values = [
+        [x.name, x.colour, [v if v is None else float(f"{v:.4g}") for v in x.values]]
+        for x in curves
+    ]
     return tag(
-        "svg",
-        drawn,
-        viewBox=f"0 0 {WIDTH} {height}",
-        role="img",
-        aria_label=title,
-        class_="graph",
+        "figure",
+        tag("figcaption", title, tag("span", summary) if highest is not None else None),
+        tag(
+            "svg",
+            drawn,
+            role="img",
+            aria_label=f"{title}: {summary}. The arrow keys show the values.",
+            tabindex="0",
+            class_="plot",
+            data_unit=unit,
+            data_curves=json.dumps(values, separators=(",", ":")),
+        ),
+        class_="chart",
     )
+
+
+def axes(ticks: Sequence[tuple[float, str]], top: float, period: ShownPeriod) -> Iterator[Html]:
+    for value, text in ticks:
+        y = f"{100 - 100 * value / top:.1f}%"
+        yield tag("line", x1=0, x2="100%", y1=y, y2=y, class_="grid")
+        yield tag("text", text, x=-6, y=y, dy=4, text_anchor="end")
+    times = [each for each in time_ticks(period) if 0.02 < period.share(each[0]) < 0.96]
+    for place, (at, text) in enumerate(times):
+        share = period.share(at)
+        # Narrow charts have room for every second one.
+        kind = "minor" if len(times) * len(text) > 22 and place % 2 else None
+        x = f"{100 * share:.1f}%"
+        yield tag("line", x1=x, x2=x, y1=0, y2="100%", class_="grid")
+        yield tag("text", text, x=x, y="100%", dy=15, text_anchor="middle", class_=kind)
+
+
+def limit_line(value: float, top: float) -> Html:
+    y = f"{100 - 100 * value / top:.1f}%"
+    return tag("line", x1=0, x2="100%", y1=y, y2=y, class_="limit")
+
+
+def path_of(values: Sequence[float | None], top: float, period: ShownPeriod) -> str:
+    """Broken where nothing was measured. One reading that came late is no gap."""
+    pieces, last, reach = [], -9, 2 if period.width < 10 else 1
+    for place, value in enumerate(values):
+        if value is not None:
+            point = f"{(place + 0.5) / len(values) * SIDE:.0f} {SIDE - value / top * SIDE:.0f}"
+            pieces.append(f"L{point}" if place - last <= reach else f"M{point}h.1")
+            last = place
+    return "".join(pieces)
+
+
+def event_marks(
+    events: Sequence[tuple[float, bool]],
+    outages: Sequence[tuple[float, float]],
+    period: ShownPeriod,
+) -> Html:
+    """A line for each event (its time, and whether it is bad), and a band for each outage."""
+
+    def x(at: float) -> int:
+        return round(period.share(at) * SIDE)
+
+    def lines(places: set[int]) -> str:
+        # Hundreds of whole lines would hide the curves.
+        length = SIDE if len(events) <= 30 else SIDE // 12
+        return "".join(f"M{place} 0V{length}" for place in sorted(places))
+
+    bands = "".join(sorted({f"M{x(a)} 0H{max(x(b), x(a) + 2)}V{SIDE}H{x(a)}Z" for a, b in outages}))
+    return tag(
+        "g",
+        tag("path", d=bands, class_="outage"),
+        tag("path", d=lines({x(at) for at, is_bad in events if not is_bad}), class_="mark"),
+        tag("path", d=lines({x(at) for at, is_bad in events if is_bad}), class_="mark bad"),
+    )
+
+
+def bar(parts: Sequence[tuple[str, float]], whole: float, title: str = "") -> Html:
+    """Parts of a whole, one after the other: (class, value). Without a title, it only repeats the
+    text beside it."""
+    x, drawn = 0.0, [tag("rect", width="100%", height="100%", class_="free")]
+    for kind, value in parts:
+        width = min(100 - x, max(0.3, 100 * value / whole)) if value > 0 and whole > 0 else 0
+        drawn.append(tag("rect", x=f"{x:.1f}%", width=f"{width:.1f}%", height="100%", class_=kind))
+        x += width
+    if title:
+        return tag("svg", drawn, role="img", aria_label=title, class_="bar")
+    return tag("svg", drawn, aria_hidden="true", class_="bar")

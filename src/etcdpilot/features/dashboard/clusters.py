@@ -5,36 +5,42 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.endpoints import ExternalCluster, opened
-from etcdpilot.features.dashboard.changes import Watchbook
+from etcdpilot.console.errors import unforeseen
+from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.questions import Questions
-from etcdpilot.features.dashboard.samples import Samples
+from etcdpilot.features.dashboard.recording import HistoryWriter
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE
 from etcdpilot.state.runs import FOLDER as RUNS
+from etcdpilot.state.runs import read_run
 from etcdpilot.workflows.selected import SelectedCluster
 from etcdpilot.workflows.status import status_of_cluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.model.plans.runs import RecordedRun
     from etcdpilot.model.reports.certificate_rows import CertificateReport
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.status import Status
     from etcdpilot.workflows.opening import ClusterContext
 
-LOOK_SECONDS, IDLE_SECONDS = 0.5, 10.0  # between two looks, with and without an open page
+LOOK_SECONDS, IDLE_SECONDS = 0.5, 5.0  # between two looks, with and without an open page
 LONGEST_LOOK = 10.0
-DIAGNOSE_SECONDS, REPORT_SECONDS = 15.0, 300.0
+# Between two diagnoses, after an error and otherwise. Each makes the members log a warning.
+TROUBLE_SECONDS, DIAGNOSE_SECONDS = 10.0, 60.0
+REPORT_SECONDS = 300.0
+OLDEST_DIAGNOSIS = 180.0  # none is made while no page is open
 AGAIN_SECONDS = 2.0  # after a cluster could not be opened
 
 Chosen = SelectedCluster | ExternalCluster
@@ -60,14 +66,16 @@ class WatchedCluster:
     no_certificates: EtcdpilotError | None = None
     backups: StoredBackups | None = None
     no_backups: EtcdpilotError | None = None
+    backups_at: float = 0.0  # when they were listed
     backup_warnings: tuple[str, ...] = ()  # of the last backup that was taken here
-    samples: Samples = field(default_factory=Samples)
-    watchbook: Watchbook = field(default_factory=Watchbook)
+    writer: HistoryWriter = field(default_factory=HistoryWriter)
     questions: Questions = field(init=False)
     chosen: Chosen | None = None
     context: ClusterContext | None = None  # while the cluster is open
     root: Path | None = None  # the state directory
     _told: object = None
+    _diagnosed: tuple[object, float] | None = None  # the members then, and when
+    _ended_runs: dict[str, RecordedRun] = field(default_factory=dict)
     _tasks: list[asyncio.Task[None]] = field(default_factory=list)
     _look_now: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -78,19 +86,48 @@ class WatchedCluster:
         self._tasks = [
             asyncio.create_task(self._watch()),
             asyncio.create_task(self._follow_runs()),
-            asyncio.create_task(self._again(self._diagnose, DIAGNOSE_SECONDS)),
-            asyncio.create_task(self._again(self._report, REPORT_SECONDS)),
+            asyncio.create_task(self.writer.keep_writing(self.news.tell)),
+            asyncio.create_task(self._start_the_rest()),
+        ]
+
+    async def _start_the_rest(self) -> None:
+        """After the first look: their imports would delay its answers."""
+        while self.status is None and self.problem is None:
+            await asyncio.sleep(0.05)
+        self._tasks += [
+            asyncio.create_task(self._measure()),
+            asyncio.create_task(self._again(self._diagnose, self._diagnosis_pause)),
+            asyncio.create_task(self._again(self._report, lambda: REPORT_SECONDS)),
         ]
 
     async def stop(self) -> None:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self.writer.flush()
 
     @property
     def is_managed(self) -> bool:
         """Whether there is a cluster file, and etcdpilot reaches the hosts."""
         return isinstance(self.chosen, SelectedCluster)
+
+    @property
+    def present_diagnosis(self) -> Diagnosis | None:
+        """None if members have failed or come back since it was begun: its advice may be wrong."""
+        if self._diagnosed is None:
+            return self.diagnosis
+        members, at = self._diagnosed
+        is_present = members == self._members() and time.time() - at < OLDEST_DIAGNOSIS
+        return self.diagnosis if is_present else None
+
+    def runs(self) -> list[RecordedRun]:
+        """The newest first. Those that have ended are read once."""
+        if self.root is None:
+            return []
+        names = sorted((path.stem for path in (self.root / RUNS).glob("*.jsonl")), reverse=True)
+        found = [self._ended_runs.get(name) or read_run(self.root, name) for name in names]
+        self._ended_runs = {run.id: run for run in found if run is not None and run.ended}
+        return [run for run in found if run is not None]
 
     def look_again(self) -> None:
         """Do not wait until the next look, because something was changed."""
@@ -126,14 +163,9 @@ class WatchedCluster:
         """Until the cluster file or the members change: then the connections are others."""
         file, entries = self._file_mark(), None
         while self._file_mark() == file:
-            try:
-                async with asyncio.timeout(LONGEST_LOOK):
-                    found = await status_of_cluster(context)
-            except TimeoutError:
-                raise HostFailed(
-                    self.name, f"The members did not answer within {LONGEST_LOOK:.0f} s."
-                ) from None
-            self._take(found)
+            began = time.time()
+            found = await self._confirmed_look(context)
+            self._take(found, began)
             members = tuple((row.name, row.client_urls) for row in found.members)
             if entries not in (None, members) and not self.is_managed:
                 return
@@ -145,6 +177,18 @@ class WatchedCluster:
             except TimeoutError:
                 pass
 
+    async def _confirmed_look(self, context: ClusterContext) -> Status:
+        """An answer may only seem to be late, because this process was busy. So a member that has
+        fallen silent is asked a second time before it is said to have failed."""
+        before = silent_members(self.status)
+        for is_last in (False, True):
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LONGEST_LOOK):
+                    found = await status_of_cluster(context)
+                if is_last or silent_members(found) <= before:
+                    return found
+        raise HostFailed(self.name, f"The members did not answer within {LONGEST_LOOK:.0f} s.")
+
     def _file_mark(self) -> object:
         """Changes with the cluster file, and with the certificates of etcdpilot itself."""
         if not isinstance(self.chosen, SelectedCluster):
@@ -152,10 +196,9 @@ class WatchedCluster:
         state = StateFolder(self.chosen.state)
         return [mark_of(self.chosen.file), state.read(OPERATOR_CERTIFICATE), state.read(CLIENT_CA)]
 
-    def _take(self, found: Status) -> None:
+    def _take(self, found: Status, began: float) -> None:
         self.status, self.status_at, self.problem = found, time.time(), None
-        self.samples.take(found, self.status_at)
-        self.watchbook.compare(found, self.status_at)
+        self.writer.saw(found, began)
         shown = (found.members, found.alarms, found.quorum, found.revision)
         if shown != self._told:
             self._told = shown
@@ -163,8 +206,24 @@ class WatchedCluster:
 
     def _fail(self, error: EtcdpilotError) -> None:
         if str(error) != str(self.problem):
-            self.problem = error
+            self.problem, self._told = error, None
+            self.writer.failed(error.what)
             self.news.tell()
+
+    async def _measure(self) -> None:
+        """Also while no page is open: that is when incidents begin."""
+        has_failed = False
+        while True:
+            context = self.context
+            try:
+                await self.writer.measure(context.connection if context else None)
+            except EtcdpilotError:
+                pass  # `_watch` meets it too, and reports it
+            except Exception as error:
+                if self.context is context and not has_failed:
+                    has_failed, failure = True, unforeseen(error)
+                    self.writer.did("dashboard", f"A measurement has failed: {failure.whole}")
+            await asyncio.sleep(STEP - time.time() % STEP)
 
     async def _follow_runs(self) -> None:
         """Changes of plans, also of those that were started on the command line."""
@@ -178,44 +237,60 @@ class WatchedCluster:
 
     # What takes longer to find out
 
-    async def _again(self, look: Callable[[], Awaitable[None]], seconds: float) -> None:
+    async def _again(
+        self, look: Callable[[], Awaitable[None]], seconds: Callable[[], float]
+    ) -> None:
         """And sooner if members have changed."""
         while True:
-            if self.context is None:
+            context, members = self.context, self._members()
+            if context is None or not self.news.has_readers:
                 await asyncio.sleep(0.2)
                 continue
-            if self.news.has_readers:
-                context = self.context
-                try:
-                    await look()
-                except Exception:
-                    if self.context is context:
-                        raise
-                    continue  # its connections were closed, because the cluster is opened again
-                self.news.tell()
-            members, end = self._members(), time.monotonic() + seconds
+            try:
+                await look()
+            except Exception:
+                if self.context is context:
+                    raise
+                continue  # its connections were closed, because the cluster is opened again
+            self.news.tell()
+            end = time.monotonic() + seconds()
             while time.monotonic() < end and members == self._members():
                 await asyncio.sleep(0.5)
 
     def _members(self) -> object:
-        rows = self.status.members if self.status else ()
-        return [(row.name, row.state, row.version) for row in rows]
+        """What changes findings: states, alarms, and a new backup."""
+        if self.status is None:
+            return None
+        rows = [(row.name, row.state, row.version) for row in self.status.members]
+        return rows, self.status.alarms, self.status.backups and self.status.backups.newest
+
+    def _diagnosis_pause(self) -> float:
+        is_fine = self.undiagnosed is None and self.diagnosis and not self.diagnosis.is_bad
+        return DIAGNOSE_SECONDS if is_fine else TROUBLE_SECONDS
 
     async def _diagnose(self) -> None:
-        from etcdpilot.workflows.diagnose import diagnose_cluster, diagnose_external_cluster
-
-        context = self.context
+        context, members = self.context, self._members()
+        if context is None:
+            return
         try:
-            if isinstance(self.chosen, ExternalCluster):
-                config, earlier = self.chosen.config(), self.diagnosis
-                found = await diagnose_external_cluster(config, self.name, earlier)
-            elif context is not None:
-                found = await diagnose_cluster(context, self.diagnosis)
-            else:
-                return
+            found = await self._diagnosis_of(context)
+            if self.status is not None and found.quorum != self.status.quorum:
+                found = await self._diagnosis_of(context)  # a member was only late, or is back
             self.diagnosis, self.undiagnosed = found, None
+            self._diagnosed = members, time.time()
         except EtcdpilotError as error:
             self.undiagnosed = error
+        except Exception as error:
+            if self.context is not context:
+                raise  # `_again` repeats it
+            self.undiagnosed = self.undiagnosed or unforeseen(error)
+
+    async def _diagnosis_of(self, context: ClusterContext) -> Diagnosis:
+        from etcdpilot.workflows.diagnose import diagnose_cluster, diagnose_external_cluster
+
+        if isinstance(self.chosen, ExternalCluster):
+            return await diagnose_external_cluster(self.chosen.config(), self.name, self.diagnosis)
+        return await diagnose_cluster(context, self.diagnosis)
 
     async def _report(self) -> None:
         from etcdpilot.workflows import certificates
@@ -236,11 +311,16 @@ class WatchedCluster:
         try:
             async with asyncio.timeout(LONGEST_LOOK * 3):
                 self.backups = await backups(self.store(), self.name)
-            self.no_backups = None
+            self.no_backups, self.backups_at = None, time.time()
         except TimeoutError:
             self.no_backups = HostFailed(self.name, "The store for backups does not answer.")
         except EtcdpilotError as error:
             self.no_backups = error
+
+    async def list_backups(self, *, is_update: bool) -> None:
+        """For a page that shows them. It waits only for a moment, and is told of a later answer."""
+        if self.root is not None:
+            await self.questions.ask("backups", self.look_at_backups, is_update=is_update, kept=15)
 
     def store(self) -> SnapshotStore:
         """That of the cluster file, if there is one. HostFailed while the cluster was never
@@ -262,6 +342,11 @@ class WatchedCluster:
         if self.context is None:
             raise self.problem or HostFailed(self.name, f"{self.name} is not connected yet.")
         yield self.context
+
+
+def silent_members(status: Status | None) -> set[str]:
+    rows = status.members if status else ()
+    return {row.name for row in rows if row.errors and row.state not in ("down", "no leader")}
 
 
 def run_marks(root: Path | None) -> object:

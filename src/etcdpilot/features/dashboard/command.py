@@ -61,7 +61,7 @@ if TYPE_CHECKING:
 def dashboard(
     call: Invocation, files: tuple[str, ...], port: int | None, allow_changes: bool, new_link: bool
 ) -> None:
-    """Show clusters in a browser: their state, plans, keys, backups and certificates.
+    """Show clusters in a browser: health, charts, events, plans, keys and backups.
 
     Prints a login link that works once. The dashboard only listens on this machine, and runs until
     Ctrl-C.
@@ -134,6 +134,8 @@ def watched(
     """One for each cluster file, and one for --endpoints. Raises SpecError for what cannot be
     read."""
     from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.features.dashboard.history import StoredHistory, history_file
+    from etcdpilot.features.dashboard.recording import HistoryWriter
 
     slugs: set[str] = set()
     sources: list[str | None] = [*files]
@@ -145,6 +147,7 @@ def watched(
         chosen = choose_cluster(file, state, options)
         name = chosen.wanted.name if isinstance(chosen, SelectedCluster) else chosen.name
         slug = free_slug(name or "cluster", slugs)
+        place = history_file(free_slug(name or "cluster", set()), identity_of(chosen))
         yield WatchedCluster(
             slug,
             chooser(chosen, state, options),
@@ -153,7 +156,15 @@ def watched(
             news,
             file,
             name=name or ", ".join(options.endpoints) or options.pods.pods or "cluster",
+            writer=HistoryWriter(StoredHistory(place)),
         )
+
+
+def identity_of(chosen: SelectedCluster | ExternalCluster) -> str:
+    """Not the cluster ID: a restore changes it, and it is not known during an outage."""
+    if isinstance(chosen, SelectedCluster):
+        return str(chosen.state.absolute())
+    return " ".join((*sorted(chosen.endpoints), chosen.pods.pods or "", chosen.pods.context or ""))
 
 
 def chooser(

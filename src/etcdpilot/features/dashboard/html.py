@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from html import escape
 from typing import Any
 
-EMPTY_TAGS = frozenset({"br", "hr", "input", "link", "meta"})
+EMPTY_TAGS = frozenset({"br", "hr", "img", "input", "link", "meta"})
 
 
 class Html(str):

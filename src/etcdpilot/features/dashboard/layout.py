@@ -1,51 +1,112 @@
-"""What all pages have in common: the frame, and the pieces that they are made of."""
+"""What all pages have in common: what was asked for, the frame, and addresses."""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
-from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, TypeVar
+from urllib.parse import quote, unquote_to_bytes, urlencode
 
-from etcdpilot.console.status import quorum_text
-from etcdpilot.features.dashboard.actions import DashboardAction, suggested_action
+from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.model.advice import Advice, Command, Remedy, rendered, set_apart
-from etcdpilot.model.units import briefly
+from etcdpilot.features.dashboard.pieces import NOTHING, SIGNS, command_box, label, sign
+from etcdpilot.features.dashboard.questions import KEPT_SECONDS
+from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.features.dashboard.actions import DashboardAction
     from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.model.advice import Command
     from etcdpilot.model.errors import EtcdpilotError
-    from etcdpilot.model.findings import Finding
-    from etcdpilot.model.state.membership import Quorum
+
+Answer = TypeVar("Answer")
 
 # Address and title of the pages of a cluster, in the order of the menu.
 MENU = (
     ("", "Overview"),
     ("members", "Members"),
-    ("plans", "Plans"),
     ("timeline", "Timeline"),
+    ("plans", "Plans"),
     ("space", "Space"),
     ("keys", "Keys"),
     ("backups", "Backups"),
     ("certificates", "Certificates"),
 )
+# The tab of the pages that have none of their own.
+TABS = {
+    "overview": "",
+    "member": "members",
+    "plan": "plans",
+    "key": "keys",
+    "undo": "keys",
+    "backup": "backups",
+}
+
+
+class NoSuchPage(SpecError):
+    status = 404
+
+
+@dataclass(frozen=True, slots=True)
+class Visit:
+    """A request for a page of a cluster. `is_update`: it comes from the page, not from a person."""
+
+    cluster: WatchedCluster
+    query: bytes = b""
+    changes: bool = False  # are allowed
+    is_update: bool = False
+
+    def raw(self, name: str) -> bytes:
+        """A field of the address as bytes: keys need not be text."""
+        for part in self.query.split(b"&"):
+            field, _, value = part.partition(b"=")
+            if field == name.encode():
+                return unquote_to_bytes(value.replace(b"+", b" "))
+        return b""
+
+    def text(self, name: str) -> str:
+        return self.raw(name).decode(errors="replace").strip()
+
+    def number(self, name: str) -> int:
+        """0 unless it is one that etcd could take."""
+        raw = self.raw(name).strip()
+        return int(raw) if raw.isdigit() and len(raw) < 19 else 0
+
+    async def ask_etcd(
+        self,
+        what: Hashable,
+        find_out: Callable[[CoreClient], Awaitable[Answer]],
+        kept: float = KEPT_SECONDS,
+    ) -> Answer | EtcdpilotError | None:
+        """None while there is no answer."""
+
+        async def connected() -> Answer:
+            async with self.cluster.connected() as context:
+                return await find_out(context.connection.client())
+
+        return await self.cluster.questions.ask(
+            what, connected, is_update=self.is_update, kept=kept
+        )
 
 
 @dataclass
 class Page:
-    """One page. `parts` are replaced when their HTML changes. `fixed` follows them and stays, like
-    a part with a text area, so that typed text is not lost. `document` is the same for programs."""
+    """One page. `parts` are updated when their HTML changes. `before` and `fixed` stand around them
+    and stay, like a part into which somebody has typed. `document` is the same for programs."""
 
     title: str
     parts: list[tuple[str, Html]]
     document: object
     command: Command | None = None  # that shows the same on the command line
-    fixed: Html = field(default_factory=lambda: Html(""))
+    fixed: Html = NOTHING
     goto: str = ""  # a page that follows by itself, such as a run that has begun
     status: int = 200
-    before: Html = field(default_factory=lambda: Html(""))  # the parts; stays like `fixed`
+    before: Html = NOTHING
+    buttons: Html = NOTHING  # beside the title
+    layout: str = ""  # a class of style.css that arranges the parts
+    is_answer: bool = False  # to a form, so it cannot be asked for again
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,39 +120,38 @@ class Frame:
 
 
 def hash_of(html: Html) -> str:
-    return hashlib.sha256(html.encode()).hexdigest()[:16]
+    return hashlib.sha256(html.encode(errors="replace")).hexdigest()[:16]
+
+
+def part(name: str, html: Html) -> Html:
+    return tag("div", html, data_part=name, data_hash=hash_of(html))
 
 
 def whole_page(page: Page, frame: Frame) -> Html:
-    name = frame.cluster.name if frame.cluster else "Clusters"
+    command = page.command.line(frame.cluster.selection) if page.command and frame.cluster else ""
+    main = tag(
+        "main",
+        tag("div", tag("h1", page.title), page.buttons, class_="title"),
+        page.before,
+        tag("div", [part(*each) for each in page.parts], class_=f"parts {page.layout}".strip()),
+        page.fixed,
+        command_footer(command) if command else None,
+        id="main",
+        tabindex="-1",
+        class_=f"of-{page.layout}" if page.layout else None,
+        data_answer=page.is_answer,
+    )
+    lost = "The dashboard does not answer, so this page is out of date. Trying again…"
     body = [
         tag("a", "Skip to the content", href="#main", class_="skip"),
         header(frame),
-        tag(
-            "main",
-            tag("h1", page.title),
-            page.before,
-            [
-                tag("div", html, data_part=part, data_hash=hash_of(html))
-                for part, html in page.parts
-            ],
-            page.fixed,
-            command_footer(page.command.line(frame.cluster.selection))
-            if page.command and frame.cluster
-            else None,
-            id="main",
-            tabindex="-1",
-        ),
-        tag(
-            "p",
-            "The dashboard does not answer. Trying again…",
-            id="lost",
-            role="status",
-            hidden=True,
-        ),
+        main,
+        tag("p", lost, id="lost", role="status", hidden=True),
+        tag("div", id="tip", aria_live="polite", hidden=True),
     ]
+    name = frame.cluster.name if frame.cluster else "Clusters"
     title = page.title if page.title == name else f"{page.title} · {name}"
-    return document(title, body, script=True)
+    return document(f"{health_title(frame)} · {title}", body, script=True)
 
 
 def document(title: str, body: Content, *, script: bool = False) -> Html:
@@ -110,11 +170,9 @@ def document(title: str, body: Content, *, script: bool = False) -> Html:
 
 
 def header(frame: Frame) -> Html:
-    home = tag("a", "etcdpilot", href="/", class_="home")
+    logo = tag("img", src="/files/icon.svg", alt="", width=22, height=22)
     mode = "Changes allowed" if frame.allow_changes else "Read-only"
-    badge = tag("span", mode, class_=f"mode {'open' if frame.allow_changes else ''}")
-    out = tag("form", tag("button", "Log out"), method="post", action="/logout")
-    rows = [tag("div", home, cluster_menu(frame), badge, out, class_="top")]
+    menu = None
     if frame.cluster is not None:
         links = [
             tag(
@@ -125,27 +183,67 @@ def header(frame: Frame) -> Html:
             )
             for place, title in MENU
         ]
-        rows.append(tag("nav", links, aria_label="Pages of this cluster"))
-    return tag("header", rows)
-
-
-def cluster_menu(frame: Frame) -> Html | None:
-    if len(frame.clusters) < 2:
-        return tag("strong", frame.clusters[0].name) if frame.cluster else None
-    links = [
+        menu = tag("nav", links, aria_label="Pages of this cluster", class_="tabs")
+    return tag(
+        "header",
+        tag("a", logo, tag("span", "etcdpilot"), href="/", class_="home"),
+        part("health", health_view(frame)),
+        menu,
         tag(
-            "a",
-            each.name,
-            href=address(each),
-            aria_current="true" if each is frame.cluster else None,
+            "form",
+            tag("span", mode, class_="mode open" if frame.allow_changes else "mode"),
+            tag("button", "Log out"),
+            method="post",
+            action="/logout",
+        ),
+    )
+
+
+def badness(cluster: WatchedCluster) -> int:
+    """3 for a cluster that does not answer, or refuses writes."""
+    kind = verdict(cluster).kind
+    works = cluster.problem is None and cluster.status and cluster.status.quorum.holds
+    return 3 if kind == "bad" and not works else ["good", "work", "warn", "bad"].index(kind) - 1
+
+
+def health_title(frame: Frame) -> str:
+    """The beginning of a title, which a narrow tab of a browser still shows."""
+    kind, _, word = verdict(frame.cluster or max(frame.clusters, key=badness))
+    return f"{SIGNS[kind]} {word}"
+
+
+def health_view(frame: Frame) -> Html:
+    """Of this cluster in a word, and of the others as a sign."""
+    links = []
+    for each in frame.clusters:
+        kind, sentence, word = verdict(each)
+        is_own = each is frame.cluster
+        content = [tag("strong", each.name), label(kind, word) if is_own else sign(kind, word)]
+        links.append(
+            tag(
+                "a",
+                content,
+                href=address(each),
+                title=sentence,
+                class_=f"health {kind}",
+                aria_current="true" if is_own and len(frame.clusters) > 1 else None,
+            )
         )
-        for each in frame.clusters
-    ]
     return tag("nav", links, aria_label="Clusters", class_="clusters")
 
 
 def address(cluster: WatchedCluster, place: str = "") -> str:
     return f"/c/{cluster.slug}/{place}"
+
+
+def link_to(cluster: WatchedCluster, place: str, /, **query: str | bytes | int) -> str:
+    """Empty fields are left out."""
+    given = urlencode({name: value for name, value in query.items() if value}, quote_via=quote)
+    return address(cluster, place) + (f"?{given}" if given else "")
+
+
+def member_address(cluster: WatchedCluster, name: str) -> str:
+    return link_to(cluster, "member", name=name)
 
 
 def plan_address(cluster: WatchedCluster, action: DashboardAction) -> str:
@@ -154,110 +252,3 @@ def plan_address(cluster: WatchedCluster, action: DashboardAction) -> str:
 
 def command_footer(command: str) -> Html:
     return tag("footer", tag("p", "The same on the command line:"), command_box(command))
-
-
-def command_box(command: str) -> Html:
-    copy = tag("button", "Copy", type="button", data_copy=command, aria_label=f"Copy {command}")
-    return tag("div", tag("code", command), copy, class_="command")
-
-
-def label(kind: str, text: str) -> Html:
-    """A word with a sign and a colour: the colour is never the only signal."""
-    sign = {"good": "✓", "bad": "✗", "warn": "!", "work": "…"}.get(kind, "·")
-    return tag("span", tag("span", sign, aria_hidden="true"), f" {text}", class_=f"label {kind}")
-
-
-def table(caption: str, head: Sequence[str], rows: Iterable[Sequence[Content]]) -> Html:
-    """On a narrow screen each row becomes a card, whose cells begin with the title of the
-    column."""
-    columns = tag("tr", [tag("th", each, scope="col") for each in head])
-    body = []
-    for row in rows:
-        first, *others = row
-        cells = [tag("th", first, scope="row")]
-        cells += [
-            tag("td", tag("span", cell), data_label=name)
-            for name, cell in zip(head[1:], others, strict=True)
-        ]
-        body.append(tag("tr", cells))
-    return tag("table", tag("caption", caption), tag("thead", columns), tag("tbody", body))
-
-
-def when(at: datetime) -> Html:
-    return tag("time", f"{at.astimezone():%Y-%m-%d %H:%M}", datetime=at.isoformat())
-
-
-def old(age: timedelta) -> str:
-    return f"{briefly(age)} ago"
-
-
-def quorum_view(quorum: Quorum) -> Html:
-    """One sign for each voter: those that answer, and the others."""
-    signs = "●" * quorum.answering + "○" * (quorum.voters - quorum.answering)
-    kind = "" if quorum.tolerance > 0 else "thin" if quorum.holds else "none"
-    return tag(
-        "span",
-        tag("span", signs, class_="voters", aria_hidden="true"),
-        f" {quorum_text(quorum)}",
-        class_=f"quorum {kind}",
-    )
-
-
-def paragraphs(advice: Advice, cluster: WatchedCluster) -> Iterator[Html]:
-    """Sentences, and a box for each command that is not within one, and for each indented line."""
-    for line in Remedy(advice).lines():
-        command = set_apart(line)
-        text = rendered(Remedy(line[:-1] if command else line), cluster.selection)
-        if text.strip():
-            yield command_box(text.strip()) if text.startswith("  ") else tag("p", text.rstrip())
-        if command:
-            yield command_box(command.line(cluster.selection))
-        if command and command.remark:
-            yield tag("p", command.remark)
-
-
-def not_yet(
-    found: EtcdpilotError | None, waiting: str, cluster: WatchedCluster
-) -> tuple[Html, object]:
-    """What a page shows, and its document, while something is not known."""
-    if found is None:
-        return tag("p", label("work", waiting), role="status"), None
-    return error_view(found, cluster), {"error": rendered(found.whole, cluster.selection)}
-
-
-def error_view(error: EtcdpilotError, cluster: WatchedCluster) -> Html:
-    why = tag("p", error.why) if error.why else None
-    return tag(
-        "div",
-        label("bad", error.what),
-        why,
-        list(paragraphs(error.advice, cluster)),
-        class_="problem",
-    )
-
-
-KINDS = {"critical": "bad", "error": "bad", "warning": "warn", "info": "note"}
-
-
-def finding_view(finding: Finding, cluster: WatchedCluster, *, changes: bool) -> Html:
-    severity = finding.severity.value
-    head = tag(
-        "h3", label(KINDS[severity], severity.capitalize()), f" {finding.where}: {finding.what}"
-    )
-    why = tag("p", finding.why) if finding.why else None
-    return tag(
-        "li",
-        head,
-        why,
-        list(paragraphs(finding.remedy, cluster)),
-        plan_link(finding.remedy, cluster) if changes else None,
-        tag("p", f"{finding.rule}: ", Command("explain {}", finding.rule).line(), class_="code"),
-    )
-
-
-def plan_link(remedy: Advice, cluster: WatchedCluster) -> Html | None:
-    """A link to the plan of what a remedy suggests."""
-    action = suggested_action(remedy)
-    if action is None:
-        return None
-    return tag("p", tag("a", "Show the plan", href=plan_address(cluster, action), class_="button"))

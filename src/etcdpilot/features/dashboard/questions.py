@@ -19,7 +19,8 @@ Answer = TypeVar("Answer")
 
 PATIENCE_SECONDS = 0.15
 KEPT_SECONDS = 1.0
-LONGEST_SECONDS = 60.0
+LONGEST_SECONDS = 300.0  # a large backup is fetched and read
+UNUSED_SECONDS = 900.0  # after which an answer is forgotten
 MOST = 40
 
 
@@ -29,13 +30,14 @@ class Asked:
     asked: float
     answered: float = 0.0
     is_missed: bool = False  # a page was shown without the answer
+    earlier: object = None  # the answer before, while this one is on its way
+    used: float = 0.0
 
-    @property
-    def is_old(self) -> bool:
+    def is_old(self, least: float) -> bool:
         """What took long to find out is kept longer."""
         if not self.answered:
             return False
-        kept = max(KEPT_SECONDS, 10 * (self.answered - self.asked))
+        kept = max(least, 10 * (self.answered - self.asked))
         return time.monotonic() - self.answered > kept
 
 
@@ -48,21 +50,37 @@ class Questions:
     _running: set[asyncio.Task[object]] = field(default_factory=set)
 
     async def ask(
-        self, what: Hashable, find_out: Callable[[], Awaitable[Answer]]
+        self,
+        what: Hashable,
+        find_out: Callable[[], Awaitable[Answer]],
+        *,
+        is_update: bool = False,
+        kept: float = KEPT_SECONDS,
     ) -> Answer | EtcdpilotError | None:
-        """None if there is no answer yet, and the error if there is none to be had."""
+        """None if there is no answer yet, and the error if there is none to be had.
+
+        A page that updates itself gets the same answer for `kept` seconds, and after that until the
+        next one is there."""
         known = self._asked.get(what)
-        if known is None or known.is_old:
+        if known is None or known.is_old(kept if is_update else KEPT_SECONDS):
+            earlier = known.task.result() if known is not None and is_update else None
             task = asyncio.create_task(self._find_out(find_out))
             self._running.add(task)
-            known = self._asked[what] = Asked(task, time.monotonic())
+            known = self._asked[what] = Asked(task, time.monotonic(), earlier=earlier)
             known.task.add_done_callback(lambda _, asked=known: self._note(asked))  # type: ignore[misc]
-            self._forget()
-        await asyncio.wait((known.task,), timeout=PATIENCE_SECONDS)
+        known.used = time.monotonic()
+        self._forget()
+        if known.earlier is None or not is_update:
+            await asyncio.wait((known.task,), timeout=PATIENCE_SECONDS)
         if not known.task.done():
             known.is_missed = True
-            return None
+            return cast("Answer | None", known.earlier if is_update else None)
         return cast("Answer | EtcdpilotError", known.task.result())
+
+    def answer_to(self, what: Hashable) -> object:
+        """The one that pages have got last, however old; None if there is none."""
+        known = self._asked.get(what)
+        return known.task.result() if known is not None and known.task.done() else None
 
     def forget_all(self) -> None:
         """After something was changed. Answers on their way may be older than the change."""
@@ -81,11 +99,13 @@ class Questions:
 
     def _note(self, asked: Asked) -> None:
         self._running.discard(asked.task)
-        asked.answered = time.monotonic()
+        asked.answered, asked.earlier = time.monotonic(), None
         if asked.is_missed:
             self.news.tell()
 
     def _forget(self) -> None:
-        for what in list(self._asked)[:-MOST]:
-            if self._asked[what].answered:
+        by_use = sorted(self._asked.items(), key=lambda each: -each[1].used)
+        for place, (what, asked) in enumerate(by_use):
+            is_unused = place >= MOST or time.monotonic() - asked.used > UNUSED_SECONDS
+            if asked.answered and is_unused:
                 del self._asked[what]

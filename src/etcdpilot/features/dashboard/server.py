@@ -29,24 +29,33 @@ from etcdpilot.features.dashboard.access import SESSION_SECONDS, Logins, refusal
 from etcdpilot.features.dashboard.actions import read_action
 from etcdpilot.features.dashboard.html import tag
 from etcdpilot.features.dashboard.layout import (
+    TABS,
     Frame,
+    NoSuchPage,
     Page,
+    Visit,
     address,
     document,
-    error_view,
     hash_of,
+    health_title,
+    health_view,
     plan_address,
     whole_page,
 )
-from etcdpilot.features.dashboard.pages.backups import backup_page, backups_page, save_backup
+from etcdpilot.features.dashboard.pages.backup import backup_page
+from etcdpilot.features.dashboard.pages.backups import backups_page, save_backup
 from etcdpilot.features.dashboard.pages.certificates import certificates_page
-from etcdpilot.features.dashboard.pages.keys import change_key, key_page, keys_page
+from etcdpilot.features.dashboard.pages.key import change_key, key_page
+from etcdpilot.features.dashboard.pages.keys import keys_page
+from etcdpilot.features.dashboard.pages.member import member_page
 from etcdpilot.features.dashboard.pages.members import members_page
 from etcdpilot.features.dashboard.pages.overview import clusters_page, overview_page
 from etcdpilot.features.dashboard.pages.plans import plans_page, proposal_page, run_page
 from etcdpilot.features.dashboard.pages.space import space_page
-from etcdpilot.features.dashboard.pages.timeline import timeline_page
-from etcdpilot.features.dashboard.proposals import Planner
+from etcdpilot.features.dashboard.pages.timeline import history_document, timeline_page
+from etcdpilot.features.dashboard.pages.undo import carry_out, undo_page
+from etcdpilot.features.dashboard.pieces import error_view
+from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
 from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.state.runs import request_stop
@@ -72,6 +81,21 @@ HEADERS = {
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
     "Cache-Control": "no-store",
+}
+PAGES: dict[str, Callable[[Visit], Page | Awaitable[Page]]] = {
+    "": overview_page,
+    "overview": overview_page,
+    "members": members_page,
+    "member": member_page,
+    "timeline": timeline_page,
+    "plans": plans_page,
+    "space": space_page,
+    "keys": keys_page,
+    "key": key_page,
+    "undo": undo_page,
+    "backups": backups_page,
+    "backup": backup_page,
+    "certificates": certificates_page,
 }
 NEW_LINK = "To get a login link, run on the machine of the dashboard:"
 
@@ -157,6 +181,7 @@ class Dashboard:
             Route(f"{cluster}/plan", self.changing(self.approve), methods=["POST"]),
             Route(f"{cluster}/backups", self.changing(self.save_backup), methods=["POST"]),
             Route(f"{cluster}/key", self.changing(self.change_key), methods=["POST"]),
+            Route(f"{cluster}/undo", self.changing(self.undo), methods=["POST"]),
             Route(f"{cluster}/plans/{{run}}/stop", self.changing(self.stop_run), methods=["POST"]),
             Route(f"{cluster}/plans/{{run}}", self.show(self.run)),
             Route(f"{cluster}/{{place}}", self.show(self.page)),
@@ -224,7 +249,8 @@ class Dashboard:
         async def answer(request: Request) -> Response:
             self.news.touch()
             try:
-                page = await make(request)
+                only_health = request.headers.get("x-parts") == "health"
+                page = Page("", [], None) if only_health else await make(request)
             except EtcdpilotError as error:
                 page = self.error_page(request, error)
             except Exception as error:
@@ -233,29 +259,33 @@ class Dashboard:
                 return Response(
                     dump(page.document) + "\n", page.status, media_type="application/json"
                 )
+            frame = self.frame(request)
             if "x-parts" in request.headers:
-                parts = [(name, hash_of(html), html) for name, html in page.parts]
-                return JSONResponse({"parts": parts, "goto": page.goto})
-            return HTMLResponse(whole_page(page, self.frame(request)), page.status)
+                named = [("health", health_view(frame)), *page.parts]
+                parts = [(name, hash_of(html), html) for name, html in named]
+                return JSONResponse(
+                    {"parts": parts, "goto": page.goto, "health": health_title(frame)}
+                )
+            return HTMLResponse(whole_page(page, frame), page.status)
 
         return answer
 
     def frame(self, request: Request) -> Frame:
-        place = request.path_params.get("place", "")
-        if "/plan" in request.scope["path"]:
-            place = "plans"
+        place = "".join(request.scope["path"].split("/")[3:4])
         slug = request.path_params.get("cluster")
         if slug is None and len(self.clusters) == 1:
             slug = self.clusters[0].slug
         found = next((each for each in self.clusters if each.slug == slug), None)
-        return Frame(self.clusters, self.changes, found, place)
+        return Frame(self.clusters, self.changes, found, TABS.get(place, place))
 
     def error_page(self, request: Request, error: EtcdpilotError) -> Page:
         cluster = self.frame(request).cluster or self.clusters[0]
         status = error.status if isinstance(error, NoSuchPage) else 400
         content = error_view(error, cluster)
         found = {"error": rendered(error.whole, cluster.selection)}
-        return Page("This does not work", [("error", content)], found, status=status)
+        title = "Page not found" if status == 404 else "This did not work"
+        is_answer = request.method == "POST"
+        return Page(title, [("error", content)], found, status=status, is_answer=is_answer)
 
     def cluster(self, request: Request) -> WatchedCluster:
         slug = request.path_params["cluster"]
@@ -266,41 +296,24 @@ class Dashboard:
 
     # Pages
 
+    def visit(self, request: Request, cluster: WatchedCluster | None = None) -> Visit:
+        query, is_update = request.scope["query_string"], "x-parts" in request.headers
+        return Visit(cluster or self.cluster(request), query, self.changes, is_update)
+
     async def start_page(self, request: Request) -> Page:
         if len(self.clusters) == 1 and request.scope["path"] == "/":
-            return overview_page(self.clusters[0], changes=self.changes)
+            return await overview_page(self.visit(request, self.clusters[0]))
         return clusters_page(self.clusters)
 
     async def page(self, request: Request) -> Page:
-        cluster = self.cluster(request)
-        place = request.path_params.get("place", "").removesuffix(".json")
-        match place:
-            case "" | "overview":
-                return overview_page(cluster, changes=self.changes)
-            case "members":
-                return members_page(cluster, changes=self.changes)
-            case "plans":
-                return plans_page(cluster, changes=self.changes)
-            case "timeline":
-                hours = request.query_params.get("hours", "")
-                return timeline_page(cluster, min(int(hours), 8760) if hours.isdecimal() else 6)
-            case "space":
-                measure = "measure" in request.query_params
-                return await space_page(cluster, changes=self.changes, measure=measure)
-            case "certificates":
-                return certificates_page(cluster, changes=self.changes)
-            case "backups":
-                return backups_page(cluster, changes=self.changes)
-            case "backup":
-                name = request.query_params.get("name", "")
-                return await backup_page(cluster, name, changes=self.changes)
-            case "keys":
-                return await keys_page(cluster, request.scope["query_string"])
-            case "key":
-                query = request.scope["query_string"]
-                return await key_page(cluster, query, changes=self.changes)
-            case _:
-                raise NoSuchPage("There is no such page.")
+        visit, place = self.visit(request), request.path_params.get("place", "")
+        if place == "history.json":
+            return Page("History", [], await history_document(visit))
+        make = PAGES.get(place.removesuffix(".json"))
+        if make is None:
+            raise NoSuchPage("There is no such page.")
+        page = make(visit)
+        return page if isinstance(page, Page) else await page
 
     async def run(self, request: Request) -> Page:
         cluster, name = self.cluster(request), request.path_params["run"].removesuffix(".json")
@@ -314,11 +327,9 @@ class Dashboard:
         cluster, action = self.cluster(request), read_action(request.query_params)
         planner = self.planners[cluster.slug]
         if not self.changes:
-            from etcdpilot.features.dashboard.proposals import PlanForAction
-
-            return proposal_page(cluster, PlanForAction(action), changes=False)
+            return await proposal_page(self.visit(request), PlanForAction(action))
         proposal = planner.propose(action, fresh="x-parts" not in request.headers)
-        page = proposal_page(cluster, proposal, changes=True)
+        page = await proposal_page(self.visit(request), proposal)
         if proposal.approving is not None and (run := planner.run_of(proposal.approving)):
             page.goto = address(cluster, f"plans/{run}")
         return page
@@ -338,19 +349,21 @@ class Dashboard:
         return dict(parse_qsl(text, keep_blank_values=True))
 
     def changing(
-        self, change: Callable[[Request, Form], Awaitable[str]]
+        self, change: Callable[[Request, Form], Awaitable[str | Page]]
     ) -> Callable[[Request], Awaitable[Response]]:
-        """Answer with a redirect to the page that `change` returns."""
+        """Answer with the page that `change` returns, or with a redirect to its address."""
 
         async def answer(request: Request) -> Response:
             try:
-                return RedirectResponse(await change(request, await self.form(request)), 303)
+                page = await change(request, await self.form(request))
             except EtcdpilotError as error:
                 page = self.error_page(request, error)
                 if isinstance(error, Refused) and not self.changes:
                     page.status = 403
             except Exception as error:
                 page = self.error_page(request, unforeseen(error))
+            if isinstance(page, str):
+                return RedirectResponse(page, 303)
             return HTMLResponse(whole_page(page, self.frame(request)), page.status)
 
         return answer
@@ -368,18 +381,17 @@ class Dashboard:
     async def save_backup(self, request: Request, form: Form) -> str:
         return await save_backup(self.cluster(request))
 
-    async def change_key(self, request: Request, form: Form) -> str:
-        return await change_key(self.cluster(request), request.scope["query_string"], form)
+    async def change_key(self, request: Request, form: Form) -> str | Page:
+        return await change_key(self.visit(request), form)
+
+    async def undo(self, request: Request, form: Form) -> Page:
+        return await carry_out(self.visit(request), form)
 
     async def stop_run(self, request: Request, form: Form) -> str:
         cluster, run = self.cluster(request), request.path_params["run"]
         if cluster.root is not None:
             request_stop(cluster.root, run)
         return address(cluster, f"plans/{run}")
-
-
-class NoSuchPage(SpecError):
-    status = 404
 
 
 async def serve(dashboard: Dashboard, port: int, ready: Callable[[], None]) -> None:

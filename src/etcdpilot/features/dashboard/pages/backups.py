@@ -1,229 +1,172 @@
-"""Backups: when they were taken, whether they were tested, and what is in them."""
+"""Backups: when they were taken, whether they were tested, and which moments are recorded."""
 
 from __future__ import annotations
 
-import asyncio
-from collections import Counter, defaultdict
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.console.backups import backups_document
-from etcdpilot.console.text import printable
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.layout import (
-    Page,
-    address,
+from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to, plan_address
+from etcdpilot.features.dashboard.pieces import (
+    NOTHING,
+    actions,
+    button,
+    card,
+    command_box,
+    empty,
     error_view,
     label,
-    not_yet,
-    plan_address,
+    notice,
     table,
+    waiting,
     when,
+    whole,
 )
 from etcdpilot.model.advice import Command
+from etcdpilot.model.codec import encode
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
-    from etcdpilot.backups.unpacking import BackupInput
-    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.backups.stream.periods import Period
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.libs.snapshot.values import Manifest
 
-WEEKS = 5
-SHOWN_KEYS = 200
-
-
-def backups_page(cluster: WatchedCluster, *, changes: bool) -> Page:
-    stored, command = cluster.backups, Command("backup list")
-    if stored is None:
-        error = cluster.no_backups or cluster.problem
-        waiting = tag("p", label("work", "The backups are being listed…"), role="status")
-        body = error_view(error, cluster) if error else waiting
-        return Page("Backups", [("backups", body)], None, command)
-    newest = tuple(reversed(stored.backups))
-    content: list[Content] = [tag("p", label("warn", each)) for each in cluster.backup_warnings]
-    if not newest:
-        content.append(tag("p", label("warn", "There is no backup of this cluster yet.")))
-    else:
-        content.append(tag("h2", "The last weeks"))
-        content.append(calendar(newest))
-        rows = [cells(cluster, each, changes=changes) for each in newest]
-        content.append(table("Backups, the newest first", HEAD, rows))
-    save = tag(
-        "form",
-        tag("button", "Back up now"),
-        method="post",
-        action=address(cluster, "backups"),
-    )
-    page = Page("Backups", [("backups", joined(content))], backups_document(stored), command)
-    page.before = save if changes else Html("")
-    return page
-
-
+DAYS, SHOWN = 30, 100
 HEAD = ("Taken", "Revision", "Keys", "Size", "State", "Actions")
 
 
-def cells(cluster: WatchedCluster, backup: Manifest, *, changes: bool) -> list[Content]:
-    name = backup.name.partition("/")[2]
-    links = [
-        tag(
-            "a",
-            "Compare with now",
-            href=f"{address(cluster, 'backup')}?name={name}",
-            aria_label=f"Compare the backup of revision {backup.revision} with now",
-        )
-    ]
-    if changes and cluster.is_managed:
-        links.append(
-            tag(
-                "a",
-                "Restore",
-                href=plan_address(cluster, DashboardAction("restore", backup=name)),
-                aria_label=f"Restore revision {backup.revision}: show the plan",
-            )
-        )
-    tested = (
-        f"verified, restored in a test on {backup.proved_at:%Y-%m-%d}"
-        if backup.proved_at
-        else "verified"
+async def backups_page(visit: Visit) -> Page:
+    cluster = visit.cluster
+    await cluster.list_backups(is_update=visit.is_update)
+    periods = await recorded_periods(visit)
+    stored, error = cluster.backups, cluster.no_backups
+    page = Page("Backups", [], None, Command("backup list"))
+    save = tag(
+        "form",
+        tag("button", "Back up now", class_="main"),
+        method="post",
+        action=address(cluster, "backups"),
     )
+    page.buttons = actions(
+        button("Bring back keys", address(cluster, "undo")), save if visit.changes else None
+    )
+    if stored is None:
+        error = error or cluster.problem
+        body = error_view(error, cluster) if error else waiting("The backups are being listed…")
+    else:
+        listed = datetime.fromtimestamp(cluster.backups_at, UTC)
+        old = notice("warn", "This list is from ", when(listed, seconds=True), ".")
+        body = joined(
+            [
+                [error_view(error, cluster), old] if error else None,
+                [notice("warn", each) for each in cluster.backup_warnings],
+                list_view(visit, tuple(reversed(stored.backups))),
+            ]
+        )
+        known = encode(periods, tagged=False) if isinstance(periods, list) else None
+        page.document = backups_document(stored) | {"listed_at": listed, "periods": known}
+    page.parts = [("backups", body), ("periods", periods_view(cluster, periods))]
+    return page
+
+
+def list_view(visit: Visit, newest: Sequence[Manifest]) -> Html:
+    cluster, skipped = visit.cluster, visit.number("skip")
+    if not newest:
+        save = command_box(Command("backup save").line(cluster.selection))
+        return empty("There is no backup of this cluster yet. To take one:", save)
+    rows = [
+        cells(cluster, each, changes=visit.changes) for each in newest[skipped : skipped + SHOWN]
+    ]
+    older = button("Older backups", link_to(cluster, "backups", skip=skipped + SHOWN))
+    return joined(
+        [
+            calendar(newest),
+            table("Backups, the newest first", HEAD, rows, numbers=HEAD[1:4]),
+            actions(older) if skipped + SHOWN < len(newest) else None,
+        ]
+    )
+
+
+def cells(cluster: WatchedCluster, backup: Manifest, *, changes: bool) -> list[Content]:
+    name, about = backup.name.partition("/")[2], f"the backup of revision {backup.revision}"
+    page = link_to(cluster, "backup", name=name)
+    restore = plan_address(cluster, DashboardAction("restore", backup=name))
+    tested = f", restored in a test on {backup.proved_at:%Y-%m-%d}" if backup.proved_at else ""
     return [
-        when(backup.taken_at),
-        str(backup.revision),
-        str(backup.keys),
+        tag("a", when(backup.taken_at), href=page),
+        whole(backup.revision),
+        whole(backup.keys),
         size(backup.size),
-        label("good", tested),
-        tag("span", links, class_="actions"),
+        label("good", f"verified{tested}"),
+        actions(
+            button("Compare with now", page, spoken=f"Compare with now: {about}"),
+            button("Restore…", restore, "danger", spoken=f"Restore {about}: show the plan")
+            if changes and cluster.is_managed
+            else None,
+        ),
     ]
 
 
-def calendar(backups: tuple[Manifest, ...]) -> Html:
-    """One box for each day, the weeks from Monday to Sunday."""
+def calendar(backups: Sequence[Manifest]) -> Html:
+    """One box for each day since the first backup, for up to a month."""
     days: dict[date, list[Manifest]] = defaultdict(list)
     for each in backups:
         days[each.taken_at.astimezone().date()].append(each)
     today = datetime.now(UTC).astimezone().date()
-    first = today - timedelta(days=today.weekday() + 7 * (WEEKS - 1))
+    number = min(DAYS, (today - min(days)).days + 1)
+    if number < 2:
+        return NOTHING
     boxes = []
-    for number in range(7 * WEEKS):
-        day = first + timedelta(days=number)
-        if day > today:
-            break
+    for day in (today - timedelta(days=back) for back in reversed(range(number))):
         found = days.get(day, [])
-        tested = any(each.proved_at for each in found)
-        text = f"✓ {len(found)}{', tested' if tested else ''}" if found else "none"
+        tested = ", tested" if any(each.proved_at for each in found) else ""
         boxes.append(
             tag(
                 "li",
-                tag("time", f"{day:%a %d}", datetime=day.isoformat()),
-                tag("br"),
-                text,
+                tag("time", day.day, datetime=day.isoformat()),
+                tag("strong", len(found) or "–"),
+                title=f"{day:%a %Y-%m-%d}: {plural(len(found), 'backup')}{tested}",
                 class_="has" if found else None,
             )
         )
-    return tag("ol", boxes, class_="calendar")
+    return card(f"Backups of each of the last {number} days", tag("ol", boxes, class_="calendar"))
 
 
-# One backup, compared with the present keys
+async def recorded_periods(visit: Visit) -> list[Period] | EtcdpilotError | None:
+    cluster = visit.cluster
+
+    async def find_out() -> list[Period]:
+        from etcdpilot.backups.stream.periods import periods_of
+        from etcdpilot.workflows.recorded_changes import chains_in
+
+        return periods_of(await chains_in(cluster.store(), cluster.name, cluster.root).all())
+
+    if cluster.root is None:
+        return None
+    return await cluster.questions.ask("periods", find_out, is_update=visit.is_update, kept=30)
 
 
-@dataclass(frozen=True, slots=True)
-class BackupChanges:
-    """`changes`: keys, and whether they were added, changed or deleted since the backup; the first
-    of them. `folders`: the number of keys in the backup."""
-
-    counts: dict[str, int]
-    changes: tuple[tuple[bytes, str], ...]
-    folders: tuple[tuple[bytes, int], ...]
-
-
-async def backup_page(cluster: WatchedCluster, name: str, *, changes: bool) -> Page:
-    async def find_out() -> BackupChanges:
-        from etcdpilot.backups.checking import snapshot_named
-
-        async with (
-            snapshot_named(name, cluster.store(), cluster.name) as snapshot,
-            cluster.connected() as context,
-        ):
-            return await compare(snapshot, context.connection.client())
-
-    found = await cluster.questions.ask(("backup", name), find_out)
-    command = Command("backup show {}", name)
-    if not isinstance(found, BackupChanges):
-        body, unknown = not_yet(found, "The backup is being read…", cluster)
-        return Page(f"Backup {name}", [("backup", body)], unknown, command)
-    restore = tag(
-        "a",
-        "Restore: show the plan",
-        href=plan_address(cluster, DashboardAction("restore", backup=name)),
-        class_="button",
-    )
-    rows: list[list[Content]] = [[printable(key), word] for key, word in found.changes]
-    folders: list[list[Content]] = [
-        [printable(path), plural(keys, "key")] for path, keys in found.folders
-    ]
-    counts = ", ".join(f"{number} {word}" for word, number in found.counts.items() if number)
-    body = joined(
+def periods_view(cluster: WatchedCluster, periods: list[Period] | EtcdpilotError | None) -> Html:
+    if isinstance(periods, EtcdpilotError) and cluster.no_backups is None:
+        return error_view(periods, cluster)
+    if not isinstance(periods, list) or not periods:
+        return NOTHING
+    rows: list[list[Content]] = [
         [
-            tag("p", f"Since this backup: {counts or 'nothing was changed'}."),
-            tag("p", restore) if changes and cluster.is_managed else None,
-            table(f"The first changes, up to {SHOWN_KEYS}", ("Key", "Since the backup"), rows)
-            if rows
-            else None,
-            table("In the backup", ("Prefix", "Content"), folders) if folders else None,
+            when(each.first_second, seconds=True),
+            when(each.until, seconds=True),
+            f"{each.first:,} to {each.last:,}",
+            label("warn", each.gap.why) if each.gap else "–",
         ]
-    )
-    document = {
-        "counts": found.counts,
-        "changes": [{"key": printable(key), "change": word} for key, word in found.changes],
-        "prefixes": [{"prefix": printable(path), "keys": keys} for path, keys in found.folders],
-    }
-    return Page(f"Backup {name}", [("backup", body)], document, command)
-
-
-async def compare(snapshot: BackupInput, client: CoreClient) -> BackupChanges:
-    """By the revisions at which keys were changed last. No value is read."""
-    kept = await asyncio.to_thread(revisions_of, snapshot)
-    present: dict[bytes, int] = {}
-    async for kv in client.kv.scan(keys_only=True):
-        present[kv.key] = kv.mod_revision
-    changes = list(differences(kept, present))
-    counts = Counter(word for _, word in changes)
-    folders = Counter(folder_of(key) for key in kept)
-    return BackupChanges(
-        {word: counts[word] for word in ("added", "changed", "deleted")},
-        tuple(changes[:SHOWN_KEYS]),
-        tuple(folders.most_common(50)),
-    )
-
-
-def revisions_of(snapshot: BackupInput) -> dict[bytes, int]:
-    from etcdpilot.console.backup_stores import opened_snapshot
-    from etcdpilot.libs.snapshot.mvcc import live_names
-    from etcdpilot.libs.snapshot.records import revision_of
-
-    with opened_snapshot(snapshot) as database:
-        found = live_names(database)
-    return {key: revision_of(name)[0] for key, name in found.items() if key}
-
-
-def differences(before: dict[bytes, int], now: dict[bytes, int]) -> Iterator[tuple[bytes, str]]:
-    for key in sorted({*before, *now}):
-        if key not in now:
-            yield key, "deleted"
-        elif key not in before:
-            yield key, "added"
-        elif before[key] != now[key]:
-            yield key, "changed"
-
-
-def folder_of(key: bytes) -> bytes:
-    """Its first two parts: `/registry/pods/`."""
-    parts = key.split(b"/")
-    return b"/".join(parts[:3]) + b"/" if len(parts) > 3 else b"/".join(parts[:-1]) + b"/"
+        for each in reversed(periods[-SHOWN:])
+    ]
+    caption = "Recorded changes: keys can be brought back from any moment in these periods"
+    return table(caption, ("From", "Until", "Revisions", "Gap before it"), rows)
 
 
 async def save_backup(cluster: WatchedCluster) -> str:

@@ -1,4 +1,4 @@
-"""Certificates by the day on which they expire, and how far a replacement of the authorities is."""
+"""Certificates by the day on which they expire, and how far a CA rotation is."""
 
 from __future__ import annotations
 
@@ -8,15 +8,19 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.console.certificates import report_document
 from etcdpilot.features.dashboard.actions import DashboardAction
+from etcdpilot.features.dashboard.findings import KINDS, finding_cards
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.layout import (
-    KINDS,
-    Page,
+from etcdpilot.features.dashboard.layout import Page, Visit, plan_address
+from etcdpilot.features.dashboard.pieces import (
+    NOTHING,
+    button,
+    card,
+    empty,
     error_view,
-    finding_view,
     label,
-    plan_address,
+    notice,
     table,
+    waiting,
 )
 from etcdpilot.model.advice import Command
 from etcdpilot.model.state.rotation import RotationPhase
@@ -33,41 +37,39 @@ MEANINGS = {
 }
 
 
-def certificates_page(cluster: WatchedCluster, *, changes: bool) -> Page:
-    report, command = cluster.certificates, Command("pki status")
+def certificates_page(visit: Visit) -> Page:
+    cluster = visit.cluster
+    report, page = cluster.certificates, Page("Certificates", [], None, Command("pki status"))
     if report is None:
         error = cluster.no_certificates or cluster.problem
-        waiting = tag("p", label("work", "The certificates are being read…"), role="status")
-        body = error_view(error, cluster) if error else waiting
-        return Page("Certificates", [("certificates", body)], None, command)
-    parts = [("certificates", report_view(cluster, report))]
-    if cluster.is_managed and report.rows:
-        parts.append(("rotation", rotation_view(cluster, report, changes=changes)))
-    return Page(
-        "Certificates", parts, json.loads(report_document(report, cluster.selection)), command
-    )
+        body = error_view(error, cluster) if error else waiting("The certificates are being read…")
+        page.parts = [("certificates", body), ("rotation", NOTHING)]
+        return page
+    is_ours = cluster.is_managed and report.rows
+    page.parts = [
+        ("certificates", report_view(cluster, report)),
+        ("rotation", rotation_view(cluster, report, changes=visit.changes) if is_ours else NOTHING),
+    ]
+    page.document = json.loads(report_document(report, cluster.selection))
+    return page
 
 
 def report_view(cluster: WatchedCluster, report: CertificateReport) -> Html:
+    unseen = [notice("warn", f"{name} could not be checked: {why}") for name, why in report.unseen]
     if not report.rows:
-        return tag("p", f"{report.cluster} does not use TLS, so it has no certificates.")
+        return joined(unseen) or empty(
+            f"{report.cluster} does not use TLS, so it has no certificates."
+        )
     ordered = sorted(report.rows, key=lambda row: (row.not_after is None, row.not_after))
     findings = [finding for row in ordered for finding in row.findings]
-    unseen = [
-        tag("p", label("warn", f"{name} could not be checked: {why}"))
-        for name, why in report.unseen
-    ]
+    rows = [cells(row, report.now) for row in ordered]
     return joined(
         [
             unseen,
-            tag(
-                "ul",
-                [finding_view(each, cluster, changes=False) for each in findings],
-                class_="findings",
-            )
+            [tag("h2", "Findings"), finding_cards(findings, cluster, changes=False)]
             if findings
             else None,
-            table("Those that expire first", HEAD, [cells(row, report.now) for row in ordered]),
+            table("Certificates, by expiry", HEAD, rows),
         ]
     )
 
@@ -76,7 +78,8 @@ def cells(row: CertificateRow, now: datetime) -> list[Content]:
     place = "this machine" if row.place == "controller" else row.place
     ends = "?"
     if row.not_after:
-        ends = f"in {(row.not_after - now).days} days, {row.not_after:%Y-%m-%d}"
+        days = (row.not_after - now).days
+        ends = f"{row.not_after:%Y-%m-%d}, " + (f"in {days:,} days" if days >= 0 else "expired")
     worst = min(row.findings, key=lambda each: each.severity.rank, default=None)
     state = (
         label(KINDS[worst.severity.value], worst.severity.value) if worst else label("good", "good")
@@ -85,7 +88,7 @@ def cells(row: CertificateRow, now: datetime) -> list[Content]:
 
 
 def rotation_view(cluster: WatchedCluster, report: CertificateReport, *, changes: bool) -> Html:
-    """The three phases. Between them, programs get the new authority and new certificates."""
+    """The three phases. Between them, clients get the new CA and new certificates."""
     present = report.rotation.phase if report.rotation else None
     done = -1
     if present is not None:
@@ -95,7 +98,7 @@ def rotation_view(cluster: WatchedCluster, report: CertificateReport, *, changes
         state = label("good", "done") if number <= done else None
         is_next = number == done + 1
         action = DashboardAction("rotate-ca", phase=word)
-        link = tag("a", "Show the plan of this phase", href=plan_address(cluster, action))
+        link = button("Plan this phase", plan_address(cluster, action))
         items.append(
             tag(
                 "li",
@@ -105,20 +108,12 @@ def rotation_view(cluster: WatchedCluster, report: CertificateReport, *, changes
                 class_="step",
             )
         )
-    renew = tag(
-        "a",
-        "Renew all certificates: show the plan",
-        href=plan_address(cluster, DashboardAction("renew")),
-    )
-    return joined(
-        [
-            tag("h2", "Renew"),
-            tag("p", renew if changes else "Certificates of members are renewed by every apply."),
-            tag("h2", "Replace the CAs"),
-            tag(
-                "p",
-                "Give your clients the new ca.crt after the first phase, and new certificates after the second.",
-            ),
-            tag("ol", items, class_="steps"),
-        ]
+    renew = button("Plan the renewal", plan_address(cluster, DashboardAction("renew")))
+    clients = "Give your clients the new ca.crt after the first phase, and new certificates after the second."
+    renewal = tag("p", "Every apply renews the certificates of members that are due.", class_="why")
+    return tag(
+        "div",
+        card("Renew all certificates", renewal, renew if changes else None),
+        card("Rotate the CAs", tag("p", clients, class_="why"), tag("ol", items, class_="steps")),
+        class_="beside",
     )

@@ -2,66 +2,91 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from etcdpilot.console.certificates import question_about_clients
 from etcdpilot.features.dashboard.actions import DashboardAction, continuation
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.features.dashboard.layout import (
-    Page,
-    address,
+from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to, plan_address
+from etcdpilot.features.dashboard.pieces import (
+    NOTHING,
+    actions,
+    button,
+    card,
+    counted,
+    empty,
     error_view,
+    hidden_fields,
     label,
-    plan_address,
+    notice,
+    paragraphs,
     quorum_view,
     table,
+    text_field,
+    waiting,
     when,
 )
 from etcdpilot.features.dashboard.proposals import PlanForAction, Planner
 from etcdpilot.model.advice import Command, rendered
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.plans.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress
-from etcdpilot.model.units import plural
+from etcdpilot.model.plans.runs import (
+    OutlinedStep,
+    PlanOutline,
+    RecordedPlan,
+    RecordedRun,
+    StepProgress,
+)
+from etcdpilot.model.units import briefly, plural
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.runs import read_run, runs
+from etcdpilot.state.runs import read_run
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd.client import CoreClient
     from etcdpilot.features.dashboard.clusters import WatchedCluster
 
 SHOWN = 50
 NOT_BEGUN = StepProgress("", datetime(1970, 1, 1, tzinfo=UTC))
 
 
+class ShownStep(NamedTuple):
+    step: OutlinedStep
+    state: StepProgress = NOT_BEGUN
+    note: str = ""
+
+
 # The list
 
 
-def plans_page(cluster: WatchedCluster, *, changes: bool) -> Page:
-    found = list(runs(cluster.root, SHOWN)) if cluster.root else []
+def plans_page(visit: Visit) -> Page:
+    cluster = visit.cluster
+    found = cluster.runs()[:SHOWN]
     rows = [
         [
             tag("a", run.command, href=run_address(cluster, run)),
             run_label(run),
             when(run.began),
+            briefly(run.ended - run.began) if run.ended else "–",
             run.by,
         ]
         for run in found
     ]
+    head = ("Change", "State", "Began", "Took", "By")
     body = (
-        table("Changes, the newest first", ("Change", "State", "Began", "By"), rows)
+        table("Changes, the newest first", head, rows, numbers=("Took",))
         if rows
-        else tag("p", "Nothing was changed yet.")
+        else empty(
+            "Nothing was changed from this machine yet. Changes of the command line appear here too."
+        )
     )
     apply = DashboardAction("apply")
-    fixed = (
-        tag("p", tag("a", apply.title, href=plan_address(cluster, apply), class_="button"))
-        if changes and cluster.is_managed
-        else Html("")
-    )
     documents = [run_document(run, cluster) for run in found]
-    return Page("Plans", [("runs", body)], documents, Command("journal"), fixed)
+    page = Page("Plans", [("runs", body)], documents, Command("journal"))
+    if visit.changes and cluster.is_managed:
+        page.buttons = button(apply.title, plan_address(cluster, apply))
+    return page
 
 
 def run_address(cluster: WatchedCluster, run: RecordedRun) -> str:
@@ -90,7 +115,7 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
         return None
     left = None if run.error else planner.afterwards.get(run.id)
     shown = label("bad", "done, with a problem") if left else run_label(run)
-    head = [tag("p", shown, " Began ", when(run.began), f", by {run.by}.", role="status")]
+    head = [tag("p", shown, " · began ", when(run.began), f", by {run.by}", role="status")]
     if run.error is not None:
         what, why, remedy = run.error
         head.append(error_view(EtcdpilotError(what, why=why, remedy=remedy), cluster))
@@ -103,18 +128,11 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
         head.append(tag("p", "Now: ", quorum_view(cluster.status.quorum)))
     if changes:
         head.append(run_buttons(cluster, run))
-    plans = [
-        plan_view(cluster, plan.outline, states(plan, run)) for plan in reversed(run.plans)
-    ]  # the newest first: it is the one that counts
-    body = plans[:1]
-    if len(plans) > 1:
-        text = "The cluster changed meanwhile. Earlier plans of this change:"
-        body += [tag("h2", text), *plans[1:]]
-    parts = [("state", joined(head)), ("steps", joined(body))]
+    parts = [("state", joined(head)), ("steps", run_view(cluster, run))]
     document = run_document(run, cluster)
     if left is not None:
         document["error"] = [left.what, left.why, rendered(left.advice, cluster.selection)]
-    return Page(run.command, parts, document, Command.recorded(run.command))
+    return Page(run.command, parts, document, Command.recorded(run.command), layout="plan")
 
 
 def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
@@ -126,14 +144,31 @@ def run_buttons(cluster: WatchedCluster, run: RecordedRun) -> Html:
             tag("button", "Stop after the current step"),
             method="post",
             action=f"{run_address(cluster, run)}/stop",
+            class_="actions",
         )
     action = None if run.succeeded else continuation(run)
     if action is None:
         return Html("")
-    return tag(
-        "p",
-        tag("a", "Continue: show the plan", href=plan_address(cluster, action), class_="button"),
-    )
+    return actions(button("Continue: show the plan", plan_address(cluster, action), "main"))
+
+
+def run_view(cluster: WatchedCluster, run: RecordedRun) -> Html:
+    """One list, in the order in which the steps were taken. Steps that a later plan has replaced
+    are left out."""
+    if not run.plans:
+        return NOTHING
+    steps: list[ShownStep] = []
+    note = ""
+    for plan in run.plans:
+        was_cut, own = False, list[ShownStep]()
+        for step, state in zip(plan.outline.steps, states(plan, run), strict=True):
+            if plan is run.plans[-1] or state.state not in ("", "stale"):
+                own.append(ShownStep(step, state, "" if own else note))
+            else:
+                was_cut = True
+        steps += own
+        note = "The cluster had changed, so the rest was planned again." if was_cut else ""
+    return plan_view(cluster, [plan.outline for plan in run.plans], steps)
 
 
 def states(plan: RecordedPlan, run: RecordedRun) -> Iterator[StepProgress]:
@@ -149,75 +184,108 @@ def states(plan: RecordedPlan, run: RecordedRun) -> Iterator[StepProgress]:
 # Before it is carried out
 
 
-def proposal_page(cluster: WatchedCluster, proposal: PlanForAction, *, changes: bool) -> Page:
-    action = proposal.action
-    command = action.command
-    if not changes:
+async def proposal_page(visit: Visit, proposal: PlanForAction) -> Page:
+    """The approval comes last: after the warnings and the steps."""
+    cluster, action, plan = visit.cluster, proposal.action, proposal.plan
+    if not visit.changes:
         text = "This dashboard is read-only. To plan changes here, start it with --allow-changes."
-        return Page(action.title, [("plan", tag("p", text))], {"error": text}, command, status=403)
-    head: list[Content] = []
-    if proposal.notice:
-        head.append(tag("p", label("warn", f"Nothing was done. {proposal.notice}")))
-    if proposal.running:
-        head.append(tag("p", label("work", "The plan was approved and begins…"), role="status"))
-    elif not proposal.is_ready:
-        head.append(
-            tag("p", label("work", "Looking at the cluster to make the plan…"), role="status")
+        return Page(
+            action.title,
+            [("plan", notice("note", text))],
+            {"error": text},
+            action.command,
+            status=403,
         )
-    elif proposal.error is not None:
-        head.append(error_view(proposal.error, cluster))
-    elif proposal.plan is None or not proposal.plan.steps:
-        head.append(tag("p", label("good", "There is nothing to do."), role="status"))
-    if proposal.plan is not None:
-        if proposal.may_be_approved and not proposal.running and proposal.plan.steps:
-            head.append(approval(cluster, proposal, proposal.plan))
-        head.append(plan_view(cluster, proposal.plan))
+    body: list[Content] = [proposal_state(cluster, proposal)]
+    form = loss = NOTHING
+    if plan is not None:
+        body.append(plan_view(cluster, [plan], [ShownStep(each) for each in plan.steps]))
+        if proposal.may_be_approved and not proposal.running and plan.steps:
+            form = approval(cluster, proposal, plan)
     document = {
         "ready": proposal.is_ready,
         "approve": proposal.digest or None,
-        "plan": encode(proposal.plan, cluster.selection) if proposal.plan else None,
+        "plan": encode(plan, cluster.selection) if plan else None,
         "error": rendered(proposal.error.whole, cluster.selection) if proposal.error else None,
     }
+    if form and action.do == "restore":
+        loss = await loss_view(visit, action.backup)
+    parts = [("plan", joined(body)), ("loss", loss), ("approval", form)]
     return Page(
-        action.title, [("plan", joined(head))], document, command, options_form(cluster, action)
+        action.title, parts, document, action.command, options_form(cluster, action), layout="plan"
+    )
+
+
+def proposal_state(cluster: WatchedCluster, proposal: PlanForAction) -> Content:
+    earlier = notice("warn", f"Nothing was done. {proposal.notice}") if proposal.notice else None
+    if proposal.running:
+        return [earlier, waiting("The plan was approved and begins…")]
+    if not proposal.is_ready:
+        return [earlier, waiting("Looking at the cluster to make the plan…")]
+    if proposal.error is not None:
+        return [earlier, error_view(proposal.error, cluster)]
+    if proposal.plan is not None and proposal.plan.steps:
+        return earlier
+    if proposal.plan is not None and proposal.plan.warnings:
+        return [earlier, notice("note", "This plan has no steps.", role="status")]
+    return [earlier, notice("good", "There is nothing to do.", role="status")]
+
+
+async def loss_view(visit: Visit, name: str) -> Html:
+    """What a restore costs, in numbers."""
+
+    async def count(client: CoreClient) -> tuple[int, int]:
+        answer = await client.kv.range(
+            b"", prefix=True, count_only=True, serializable=True, timeout=10
+        )
+        return answer.count, answer.header.revision
+
+    await visit.cluster.list_backups(is_update=visit.is_update)
+    now = await visit.ask_etcd("count", count, kept=10)
+    stored = visit.cluster.backups.backups if visit.cluster.backups else ()
+    backup = next(
+        (x for x in reversed(stored) if name in ("latest", x.name, x.name.partition("/")[2])), None
+    )
+    lost = "Everything written after this backup will be missing from the cluster."
+    if backup is None:
+        return notice("bad", tag("strong", lost))
+    age = briefly(datetime.now(UTC) - backup.taken_at)
+    numbers = f"The backup is {age} old, and has {counted(backup.keys, 'key')}."
+    if isinstance(now, tuple):
+        numbers += f" The cluster has {now[0]:,} now."
+        if now[1] > backup.revision:
+            numbers += (
+                f" It is {counted(now[1] - backup.revision, 'revision')} ahead of the backup."
+            )
+    some = button(
+        "Compare, and bring back only some keys", link_to(visit.cluster, "backup", name=name)
+    )
+    return notice("bad", tag("p", tag("strong", lost)), tag("p", numbers), some)
+
+
+def fields_of(action: DashboardAction, without: str = "") -> list[Html]:
+    return hidden_fields(
+        **{x: getattr(action, x) for x in DashboardAction.__slots__ if x != without}
     )
 
 
 def approval(cluster: WatchedCluster, proposal: PlanForAction, plan: PlanOutline) -> Html:
-    hidden = [
-        tag("input", type="hidden", name=name, value=value)
-        for name, value in (
-            ("approve", proposal.digest),
-            *((field, getattr(proposal.action, field)) for field in DashboardAction.__slots__),
-        )
-        if value
-    ]
-    text = f"Approve and carry out {plural(len(plan.steps), 'step')}"
-    confirm = None
-    if proposal.action.do == "restore":
-        confirm = restore_confirmation(cluster)
-    elif proposal.action.do == "rotate-ca" and cluster.root is not None:
+    action, confirm = proposal.action, None
+    if action.do == "restore":
+        confirm = text_field("name", f"Type {cluster.name} to confirm", required=True)
+    elif action.do == "rotate-ca" and cluster.root is not None:
         question = question_about_clients(StateFolder(cluster.root)).replace("`", "")
-        confirm = tag("p", question) if question else None
+        confirm = notice("warn", question) if question else None
+    text = f"Approve and carry out {plural(len(plan.steps), 'step')}"
     return tag(
         "form",
-        hidden,
+        hidden_fields(approve=proposal.digest),
+        fields_of(action),
         confirm,
-        tag("button", text, class_="main"),
+        tag("button", text, class_="main danger" if action.is_dangerous else "main"),
         method="post",
         action=address(cluster, "plan"),
         class_="approval",
-    )
-
-
-def restore_confirmation(cluster: WatchedCluster) -> Html:
-    """As on the command line: everything that was written since the backup is lost."""
-    return joined(
-        [
-            tag("p", "Everything written after this backup will be missing from the cluster."),
-            tag("label", f"Type {cluster.name} to confirm", for_="name"),
-            tag("input", id="name", name="name", required=True, autocomplete="off"),
-        ]
     )
 
 
@@ -231,53 +299,54 @@ def options_form(cluster: WatchedCluster, action: DashboardAction) -> Html:
         name, title, question = "directory", "Directory", f"Where is etcd {action.version}?"
     else:
         return Html("")
-    given = {field: getattr(action, field) for field in DashboardAction.__slots__ if field != name}
-    hidden = [
-        tag("input", type="hidden", name=field, value=value)
-        for field, value in given.items()
-        if value
-    ]
-    return tag(
+    form = tag(
         "form",
-        tag("h2", question),
-        hidden,
-        tag("label", title, for_=name),
-        tag("input", id=name, name=name, value=getattr(action, name) or None, autocomplete="off"),
+        fields_of(action, without=name),
+        text_field(name, title, value=getattr(action, name) or None),
         tag("button", "Show the plan again"),
         method="get",
         action=address(cluster, "plan"),
+        class_="inline",
     )
+    return card(question, form)
 
 
 # The steps
 
 
 def plan_view(
-    cluster: WatchedCluster, plan: PlanOutline, progress: Iterable[StepProgress] = ()
+    cluster: WatchedCluster, plans: Sequence[PlanOutline], steps: Sequence[ShownStep]
 ) -> Html:
-    known = list(progress) or [NOT_BEGUN] * len(plan.steps)
-    items = []
-    for step, state in zip(plan.steps, known, strict=True):
+    """The quorum and the reason are shown where they change."""
+    items, quorum, reason = [], plans[0].start, ""
+    for step, state, note in steps:
+        # A member that is started counts only afterwards.
+        during = quorum if step.during.answering > quorum.answering else step.during
+        is_waiting = state.waits_for and state.state == "started"
         items.append(
             tag(
                 "li",
+                tag("p", label("note", note)) if note else None,
                 tag("strong", step.title),
                 step_label(state),
-                tag("p", f"because {step.reason}") if step.reason else None,
-                tag("p", label("work", f"waits for {state.waits_for}"))
-                if state.waits_for and state.state == "started"
-                else None,
-                tag("p", "During this step: ", quorum_view(step.during)),
+                tag("p", f"because {step.reason}") if step.reason not in ("", reason) else None,
+                tag("p", label("work", f"waits for {state.waits_for}")) if is_waiting else None,
+                tag("p", "During this step: ", quorum_view(during)) if during != quorum else None,
+                tag("p", "After it: ", quorum_view(step.after)) if step.after != during else None,
                 class_=f"step {state.state or 'next'}",
                 aria_current="step" if state.state == "started" else None,
             )
         )
-    before = tag("p", "Before: ", quorum_view(plan.start)) if plan.start.voters else None
-    warnings = [
-        tag("p", label("warn", rendered(each, cluster.selection))) for each in plan.warnings
-    ]
+        quorum, reason = step.after, step.reason
+    start = plans[0].start
+    warnings = dict.fromkeys(each for plan in plans for each in plan.warnings)
     return joined(
-        [warnings, before, tag("ol", items, class_="steps") if items else None, files_view(plan)]
+        [
+            [notice("warn", list(paragraphs(each, cluster))) for each in warnings],
+            tag("p", "Before: ", quorum_view(start)) if start.voters else None,
+            tag("ol", items, class_="steps") if items else None,
+            files_view(list(dict.fromkeys(each for plan in plans for each in plan.files))),
+        ]
     )
 
 
@@ -297,11 +366,11 @@ def step_label(state: StepProgress) -> Html | None:
             return None
 
 
-def files_view(plan: PlanOutline) -> Html | None:
-    if not plan.files:
+def files_view(files: Sequence[tuple[str, str, str]]) -> Html | None:
+    if not files:
         return None
     items = [
-        tag("li", f"{member}: ", tag("code", path), f" {what}") for member, path, what in plan.files
+        tag("li", f"{member}: ", tag("code", path), f" {what}") for member, path, what in files
     ]
-    summary = tag("summary", plural(len(plan.files), "file changes", "files change"))
+    summary = tag("summary", f"Changes in {plural(len(files), 'file')}")
     return tag("details", summary, tag("ul", items), id="files")

@@ -1,0 +1,165 @@
+"""Plans that give keys their earlier values: from a backup, a revision or a time. They are those of
+`kv undo`."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from etcdpilot.console.text import printable
+from etcdpilot.etcd.errors import Compacted
+from etcdpilot.features.dashboard.periods import time_of
+from etcdpilot.features.dashboard.pieces import local
+from etcdpilot.model.advice import Command
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.moments import LATEST, PastMoment
+from etcdpilot.model.reports.stream import in_utc
+
+if TYPE_CHECKING:
+    from etcdpilot.backups.unpacking import BackupInput
+    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.libs.key_value import KeyValue
+    from etcdpilot.workflows.keys.undoing import UndoPlan
+
+
+@dataclass(frozen=True, slots=True)
+class UndoWish:
+    """One of `backup`, `revision` and `at` says when."""
+
+    prefix: bytes
+    backup: str = ""
+    revision: int = 0
+    at: str = ""
+    only_missing: bool = True
+    drop_leases: bool = False
+
+    @property
+    def has_source(self) -> bool:
+        return bool(self.backup or self.revision or self.at)
+
+
+@dataclass(frozen=True, slots=True)
+class EarlierKeys:
+    """`kvs`: in the order of bytes. `revision`: theirs, unless they are from a backup."""
+
+    kvs: AsyncIterator[KeyValue]
+    notes: tuple[str, ...]
+    revision: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class UndoOffer:
+    """`token` names it in the approval."""
+
+    plan: UndoPlan
+    notes: tuple[str, ...]
+    command: Command
+    token: str = field(default_factory=lambda: secrets.token_hex(16))
+
+
+async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient) -> UndoOffer:
+    from etcdpilot.workflows.keys.undoing import plan_undo
+
+    if wish.backup:
+        earlier = await keys_of_backup(wish, cluster)
+    elif wish.revision:
+        earlier = await keys_at_revision(wish.prefix, wish.revision, cluster, client)
+    else:
+        earlier = await keys_at_time(wish, cluster, client)
+    plan = await plan_undo(
+        client,
+        wish.prefix,
+        earlier.kvs,
+        only_missing=wish.only_missing,
+        drop_leases=wish.drop_leases,
+    )
+    command = Command("kv undo {}", printable(wish.prefix))
+    command = command.option("--backup", wish.backup).option("--revision", earlier.revision or None)
+    command = command.plus("--only-missing") if wish.only_missing else command
+    return UndoOffer(
+        plan, earlier.notes, command.plus("--drop-leases") if wish.drop_leases else command
+    )
+
+
+async def keys_of_backup(wish: UndoWish, cluster: WatchedCluster) -> EarlierKeys:
+    from etcdpilot.backups.checking import snapshot_named
+
+    async with snapshot_named(wish.backup, cluster.store(), cluster.name) as snapshot:
+        kvs = await asyncio.to_thread(keys_in, snapshot, wish.prefix)
+    taken = f", taken at {in_utc(snapshot.manifest.taken_at)}" if snapshot.manifest else ""
+    return EarlierKeys(
+        one_by_one(kvs), (f"From the backup {snapshot.name}{taken}.", *snapshot.notes)
+    )
+
+
+async def keys_at_revision(
+    prefix: bytes, revision: int, cluster: WatchedCluster, client: CoreClient
+) -> EarlierKeys:
+    """From etcd, or from the recorded changes if it has compacted this revision."""
+    from etcdpilot.backups.stream.moments import NotRecorded
+
+    try:
+        await client.kv.range(b"\0", revision=revision, count_only=True)
+    except Compacted:
+        try:
+            return await recorded_keys(prefix, PastMoment(revision=revision), cluster)
+        except NotRecorded as error:
+            raise SpecError(
+                f"etcd has compacted revision {revision}.",
+                why=f"{error.what}\n{error.why}".strip(),
+                remedy="Choose a backup, or a later moment.",
+            ) from None
+    note = f"From etcd's own history, at revision {revision:,}."
+    return EarlierKeys(client.kv.scan(prefix, revision=revision), (note,), revision)
+
+
+async def keys_at_time(wish: UndoWish, cluster: WatchedCluster, client: CoreClient) -> EarlierKeys:
+    """etcd knows no times. The recorded changes do, and less exactly the dashboard's history."""
+    from etcdpilot.backups.stream.moments import NotRecorded
+
+    time = None if wish.at.lower() == LATEST else time_of(wish.at)
+    if time is not None and time > datetime.now(UTC):
+        raise SpecError(f"{in_utc(time)} is in the future.")
+    try:
+        return await recorded_keys(wish.prefix, PastMoment(time), cluster)
+    except NotRecorded:
+        history = cluster.writer.history
+        seen = await asyncio.to_thread(history.revision_before, time.timestamp()) if time else None
+        if seen is None:
+            raise
+    found = await keys_at_revision(wish.prefix, seen[1], cluster, client)
+    note = f"The dashboard saw this revision last before {local(seen[0]):%Y-%m-%d %H:%M:%S %Z}."
+    return EarlierKeys(found.kvs, (*found.notes, note), found.revision)
+
+
+async def recorded_keys(prefix: bytes, moment: PastMoment, cluster: WatchedCluster) -> EarlierKeys:
+    from etcdpilot.backups.stream.moments import locate
+    from etcdpilot.backups.stream.rebuilding import rebuilt
+    from etcdpilot.workflows.recorded_changes import chains_in
+
+    chains = chains_in(cluster.store(), cluster.name, cluster.root)
+    located = await locate(chains, moment)
+    async with rebuilt(chains, located) as snapshot:
+        kvs = await asyncio.to_thread(keys_in, snapshot, prefix)
+    note = f"From the recorded changes, at revision {located.revision:,}."
+    return EarlierKeys(one_by_one(kvs), (note, *snapshot.notes), located.revision)
+
+
+def keys_in(snapshot: BackupInput, prefix: bytes) -> list[KeyValue]:
+    from etcdpilot.console.backup_stores import opened_snapshot
+    from etcdpilot.workflows.keys.backup_keys import sorted_keys
+
+    with opened_snapshot(snapshot) as database:
+        return sorted_keys(database, prefix)
+
+
+async def one_by_one(kvs: Sequence[KeyValue]) -> AsyncIterator[KeyValue]:
+    for number, kv in enumerate(kvs):
+        if number % 2000 == 0:
+            await asyncio.sleep(0)  # other pages are served meanwhile
+        yield kv

@@ -1,0 +1,91 @@
+"""Findings as cards: one for each code, with all members that it is about."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.features.dashboard.actions import WITHOUT_HOSTS, suggested_action
+from etcdpilot.features.dashboard.html import Content, Html, tag
+from etcdpilot.features.dashboard.layout import member_address, plan_address
+from etcdpilot.features.dashboard.pieces import button, label, paragraphs, with_code
+from etcdpilot.model.codes.codes import EXPLANATIONS
+
+if TYPE_CHECKING:
+    from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.model.advice import Advice
+    from etcdpilot.model.findings import Finding
+
+KINDS = {"critical": "bad", "error": "bad", "warning": "warn", "info": "note"}
+
+
+def finding_cards(findings: Iterable[Finding], cluster: WatchedCluster, *, changes: bool) -> Html:
+    """In the order of the first finding of each code."""
+    by_rule: dict[str, list[Finding]] = {}
+    for finding in findings:
+        by_rule.setdefault(finding.rule, []).append(finding)
+    cards = [finding_card(each, cluster, changes=changes) for each in by_rule.values()]
+    return tag("ul", cards, class_="findings")
+
+
+def finding_card(findings: Sequence[Finding], cluster: WatchedCluster, *, changes: bool) -> Html:
+    rule = findings[0].rule
+    severity = min((each.severity for each in findings), key=lambda each: each.rank).value
+    title = EXPLANATIONS[rule].title if rule in EXPLANATIONS else findings[0].what
+    remedies = dict.fromkeys(each.remedy for each in findings if each.remedy)
+    return tag(
+        "li",
+        tag(
+            "h3",
+            label(KINDS[severity], severity.capitalize()),
+            [" ", tag("span", rule, class_="code"), " ", tag("span", with_code(title))],
+        ),
+        tag("ul", list(statements(findings, cluster)), class_="statements"),
+        [tag("p", with_code(x), class_="why") for x in dict.fromkeys(x.why for x in findings) if x],
+        [
+            [list(paragraphs(each, cluster)), plan_button(each, cluster) if changes else None]
+            for each in remedies
+        ],
+        explanation_view(findings, cluster),
+        class_=KINDS[severity],
+    )
+
+
+def statements(findings: Sequence[Finding], cluster: WatchedCluster) -> Iterator[Html]:
+    """Members of which the same is said share a line."""
+    names = {row.name for row in cluster.status.members} if cluster.status else set()
+    for what in dict.fromkeys(each.what for each in findings):
+        places: list[Content] = []
+        for where in (x.where for x in findings if x.what == what and x.where != CLUSTER):
+            place = (
+                tag("a", where, href=member_address(cluster, where)) if where in names else where
+            )
+            places += [", ", place] if places else [place]
+        yield tag("li", [tag("strong", places), ": "] if places else None, with_code(what))
+
+
+def explanation_view(findings: Sequence[Finding], cluster: WatchedCluster) -> Html | None:
+    rule = findings[0].rule
+    explanation = EXPLANATIONS.get(rule)
+    if explanation is None:
+        return None
+    details = dict.fromkeys((*(x for each in findings for x in each.details), *explanation.details))
+    return tag(
+        "details",
+        tag("summary", f"What {rule} means"),
+        list(paragraphs(explanation.meaning, cluster)),
+        tag("p", with_code(explanation.matters)),
+        tag("ul", [tag("li", with_code(each)) for each in details]) if details else None,
+        id=f"about-{rule}",
+    )
+
+
+def plan_button(remedy: Advice, cluster: WatchedCluster) -> Html | None:
+    """A link to the plan of what a remedy suggests first."""
+    action = suggested_action(remedy)
+    if action is None or not (cluster.is_managed or action.do in WITHOUT_HOSTS):
+        return None
+    return button(
+        "Show the plan", plan_address(cluster, action), spoken=f"Show the plan: {action.title}"
+    )

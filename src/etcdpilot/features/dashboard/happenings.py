@@ -1,0 +1,108 @@
+"""All events of a cluster: those of the history, and plans, backups and certificates."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from etcdpilot.features.dashboard.changes import Happening
+from etcdpilot.features.dashboard.history import MOST_EVENTS
+from etcdpilot.features.dashboard.html import Html, joined, tag
+from etcdpilot.features.dashboard.layout import address, link_to
+from etcdpilot.features.dashboard.pieces import local, sign
+from etcdpilot.model.units import plural, size
+
+if TYPE_CHECKING:
+    from etcdpilot.features.dashboard.clusters import WatchedCluster
+
+AROUND_SECONDS = 300
+
+
+async def happenings(
+    cluster: WatchedCluster, begin: float = 0, end: float = math.inf, most: int = MOST_EVENTS
+) -> list[Happening]:
+    """The newest first."""
+
+    def collect() -> list[Happening]:
+        others = (each for each in not_in_history(cluster) if begin <= each.at <= end)
+        found = [*cluster.writer.history.events(begin, end, most), *others]
+        return sorted(found, key=lambda each: -each.at)[:most]
+
+    return await asyncio.to_thread(collect)
+
+
+def not_in_history(cluster: WatchedCluster) -> Iterator[Happening]:
+    for run in cluster.runs():
+        end = " (interrupted)" if run.interrupted else " (failed)" if run.error else ""
+        names = {x for plan in run.plans for step in plan.outline.steps for x in step.hosts}
+        what, page = f"Plan: {run.command}{end}", address(cluster, f"plans/{run.id}")
+        yield Happening(run.began.timestamp(), "plan", what, bool(end), page, tuple(sorted(names)))
+    for backup in cluster.backups.backups if cluster.backups else ():
+        page = link_to(cluster, "backup", name=backup.name.partition("/")[2])
+        what = f"Backup of revision {backup.revision:,}"
+        taken = backup.taken_at.timestamp()
+        yield Happening(taken, "backup", f"{what}, {size(backup.size)}", page=page)
+        if backup.proved_at:
+            proved = backup.proved_at.timestamp()
+            yield Happening(proved, "backup", f"{what} was restored in a test", page=page)
+    yield from issued_certificates(cluster)
+
+
+def issued_certificates(cluster: WatchedCluster) -> Iterator[Happening]:
+    """Ours are valid from a little before they were issued. Of others, that time is not known."""
+    if cluster.certificates is None or not cluster.is_managed:
+        return
+    from etcdpilot.pki.authority import CLOCK_TOLERANCE
+
+    facts = (row.facts for row in cluster.certificates.rows if row.facts is not None)
+    times = sorted((each.not_before + CLOCK_TOLERANCE).timestamp() for each in facts)
+    groups: Counter[float] = Counter()
+    for at in times:
+        groups[next((first for first in groups if at - first < 60), at)] += 1
+    for at, number in groups.items():
+        what = f"{plural(number, 'certificate was', 'certificates were')} issued"
+        if at <= cluster.certificates.now.timestamp():
+            yield Happening(at, "certificate", what, page=address(cluster, "certificates"))
+
+
+def happening_document(event: Happening) -> dict[str, Any]:
+    return event._asdict() | {"time": datetime.fromtimestamp(event.at, UTC)}
+
+
+def happening_text(event: Happening) -> Html:
+    kind = "bad" if event.bad else "good" if event.kind == "quorum" else "note"
+    what = tag("a", event.what, href=event.page) if event.page else tag("span", event.what)
+    return tag("span", sign(kind, "Problem:" if event.bad else ""), what, class_="event")
+
+
+def happening_time(cluster: WatchedCluster, event: Happening, *, short: bool = False) -> Html:
+    """A link to the charts around it."""
+    at = local(event.at)
+    text = f"{at:%Y-%m-%d %H:%M:%S}"
+    if short:
+        is_today = at.date() == datetime.now().date()
+        text = f"{at:%H:%M:%S}" if is_today else f"{at:%b} {at.day}"
+    ends = {"from": event.at - AROUND_SECONDS, "until": event.at + AROUND_SECONDS}
+    around = {name: f"{local(each):%Y-%m-%d %H:%M:%S}" for name, each in ends.items()}
+    return tag(
+        "a",
+        tag("time", text, datetime=at.isoformat(timespec="seconds")),
+        href=link_to(cluster, "timeline", **around),
+        title=f"{at:%Y-%m-%d %H:%M:%S %Z}: show the charts around it",
+        class_="quiet",
+    )
+
+
+def last_events_view(cluster: WatchedCluster, events: Sequence[Happening]) -> Html:
+    items = [tag("li", happening_time(cluster, x, short=True), happening_text(x)) for x in events]
+    more = tag("a", "All events", href=address(cluster, "timeline"))
+    body = tag("ol", items, class_="events") if items else tag("p", "None so far.", class_="why")
+    return tag(
+        "section",
+        joined([tag("div", tag("h2", "Last events"), more, class_="head"), body]),
+        class_="card",
+    )

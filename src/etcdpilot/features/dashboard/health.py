@@ -1,0 +1,233 @@
+"""Is the cluster fine? One verdict for the Overview, the header and the title of every page."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from functools import lru_cache
+from typing import TYPE_CHECKING, NamedTuple
+
+from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA, Forecast, forecast_from
+from etcdpilot.diagnosing.thresholds import QUOTA_ERROR, QUOTA_WARNING
+from etcdpilot.features.dashboard.changes import BECOMING, UNSEEN, quorum_word
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.restoring import DEFAULT_QUOTA
+from etcdpilot.model.units import briefly, plural, size
+
+if TYPE_CHECKING:
+    from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.model.reports.certificate_rows import CertificateRow
+    from etcdpilot.model.reports.status import Status
+
+SOON_DAYS = 30
+remembered_forecast = lru_cache(maxsize=32)(forecast_from)  # each page needs it several times
+
+
+class HealthVerdict(NamedTuple):
+    """`kind`: good, work, warn or bad. `word` is for the header and the title."""
+
+    kind: str
+    sentence: str
+    word: str
+
+
+class KeyFigure(NamedTuple):
+    """`place`: the page with more. `worry` ends the sentence "The cluster is healthy, but …"."""
+
+    title: str
+    value: str
+    note: str
+    kind: str
+    place: str
+    worry: str = ""
+
+
+def findings_of(cluster: WatchedCluster) -> tuple[Finding, ...]:
+    """Those of `doctor`; while it examines the cluster, those that a status alone gives."""
+    if (diagnosis := cluster.present_diagnosis) is not None:
+        return diagnosis.findings
+    return cluster.status.findings if cluster.status else ()
+
+
+def judged(cluster: WatchedCluster) -> Status | None:
+    """As the command `status` has it."""
+    return cluster.status.judged_by(findings_of(cluster)) if cluster.status else None
+
+
+def verdict(cluster: WatchedCluster) -> HealthVerdict:
+    status = judged(cluster)
+    if cluster.problem is not None:
+        return HealthVerdict("bad", cluster.problem.what, "Unknown")
+    if status is None:
+        return HealthVerdict("work", f"Looking at {cluster.name or 'the cluster'}…", "Connecting")
+    return outage(status) or degradation(status) or good_health(cluster, status)
+
+
+def outage(status: Status) -> HealthVerdict | None:
+    name, quorum = status.name, status.quorum
+    if status.is_missing:
+        return HealthVerdict("warn", f"{name} does not exist yet.", "Not built")
+    if not quorum.voters:
+        return HealthVerdict("bad", f"{name} gives no member list.", "Unknown")
+    if quorum_word(quorum) == UNSEEN:
+        sentence = f"No quorum of {name} can be seen from here."
+        return HealthVerdict("bad", sentence, "Unreachable")
+    if not quorum.holds:
+        sentence = f"{name} cannot accept writes: it has no quorum."
+        return HealthVerdict("bad", sentence, "No quorum")
+    return None
+
+
+def degradation(status: Status) -> HealthVerdict | None:
+    failed = [row for row in status.members if row.errors or row.state == "down"]
+    failed = [row for row in failed if row.state not in ("absent", "added")] or failed
+    clauses = []
+    for state in dict.fromkeys(row.state for row in failed):
+        one, several, is_bad = BECOMING.get(state, ("", "", False))
+        one, several = (one, several) if is_bad else ("has an error", "have errors")
+        names = tuple(row.name for row in failed if row.state == state)
+        clauses.append(f"{listed(names)} {several if len(names) > 1 else one}")
+    if status.alarms:
+        sentence = f"{status.name} has raised an alarm: {status.alarms[0]}."
+        sentence += f" Also, {listed(tuple(clauses))}." if clauses else ""
+        return HealthVerdict("bad", sentence, "Alarm")
+    if clauses:
+        return HealthVerdict(
+            "bad", f"{status.name} works, but {listed(tuple(clauses))}.", "Degraded"
+        )
+    worst = status.worst
+    if worst is not None and worst.severity.is_bad:
+        sentence = f"{status.name} works, but {worst.where} needs attention: {worst.what}"
+        return HealthVerdict("bad", sentence, "Needs attention")
+    return None
+
+
+def good_health(cluster: WatchedCluster, status: Status) -> HealthVerdict:
+    name, findings = status.name, findings_of(cluster)
+    if cluster.undiagnosed is not None:
+        sentence = f"The members of {name} are healthy, but the other checks have failed."
+        return HealthVerdict("warn", sentence, "Not checked")
+    if cluster.present_diagnosis is None:
+        sentence = f"The members of {name} are healthy. The other checks are running…"
+        return HealthVerdict("work", sentence, "Checking")
+    if warnings := len({each.rule for each in findings if each.severity is Severity.WARNING}):
+        counted = plural(warnings, "warning")
+        return HealthVerdict("warn", f"{name} is healthy, with {counted}.", counted)
+    for figure in key_figures(cluster):
+        if figure.worry and figure.kind in ("bad", "warn"):
+            return HealthVerdict("warn", f"{name} is healthy, but {figure.worry}.", "1 warning")
+    rest = "Nothing is urgent." if findings else "There is nothing to do."
+    return HealthVerdict("good", f"{name} is healthy. {rest}", "Healthy")
+
+
+def key_figures(cluster: WatchedCluster) -> list[KeyFigure]:
+    return [failures(cluster), backup_age(cluster), certificate_days(cluster), quota_days(cluster)]
+
+
+def failures(cluster: WatchedCluster) -> KeyFigure:
+    title, status = "Failures tolerated", cluster.status
+    if status is None or cluster.problem is not None or not status.quorum.voters:
+        return KeyFigure(title, "?", "unknown", "note", "members")
+    number = max(0, status.quorum.tolerance)
+    kind = "good" if number else "warn" if status.quorum.is_complete else "bad"
+    note = f"the quorum is {status.quorum.needed} of {status.quorum.voters}"
+    worry = "one failure stops writes"
+    return KeyFigure(title, str(number), note, kind, "members", worry)
+
+
+def last_backup(cluster: WatchedCluster) -> datetime | None:
+    known = cluster.status.backups if cluster.status else None
+    if known is not None and known.newest is not None:
+        return known.newest.taken_at
+    stored = cluster.backups.backups if cluster.backups else ()
+    return stored[-1].taken_at if stored else None
+
+
+def backup_age(cluster: WatchedCluster) -> KeyFigure:
+    title, taken = "Last verified backup", last_backup(cluster)
+    if taken is None:
+        worry = "there is no verified backup"
+        return KeyFigure(title, "none", "take one now", "warn", "backups", worry)
+    age, known = briefly(datetime.now(UTC) - taken), cluster.status and cluster.status.backups
+    if known and known.age is not None and known.overdue:
+        return KeyFigure(title, age, "ago, overdue", "warn", "backups", "a backup is overdue")
+    return KeyFigure(title, age, "ago", "good", "backups")
+
+
+def first_expiry(cluster: WatchedCluster) -> tuple[datetime, str] | None:
+    rows = cluster.certificates.rows if cluster.certificates else ()
+    ends = [(row.not_after, where_used(row)) for row in rows if row.not_after]
+    if not ends and cluster.status:
+        shown = ((row.certificate_expires, row.name) for row in cluster.status.members)
+        ends = [(end, name) for end, name in shown if end]
+    return min(ends, default=None)
+
+
+def certificate_days(cluster: WatchedCluster) -> KeyFigure:
+    title, first = "First certificate expires", first_expiry(cluster)
+    if first is None:
+        return KeyFigure(title, "none", "none is known", "note", "certificates")
+    days = (first[0] - datetime.now(UTC)).days
+    kind = "good" if days >= SOON_DAYS else "bad"
+    worry = f"a certificate expires in {plural(days, 'day')}"
+    return KeyFigure(title, f"{days} d", first[1], kind, "certificates", worry)
+
+
+def where_used(row: CertificateRow) -> str:
+    place = "this machine" if row.place == "controller" else row.place
+    return f"{row.purpose}, {place}"
+
+
+def quota_of(cluster: WatchedCluster, name: str = "") -> int:
+    """Of one member, or the smallest of all. Negative if it is switched off."""
+    examined = cluster.diagnosis.evidence.members if cluster.diagnosis else ()
+    sampled = cluster.writer.samples[-1].members if cluster.writer.samples else ()
+    metrics = [*((x.name, x.metrics) for x in examined), *((x.name, x.metrics) for x in sampled)]
+    known = {member: each.value.quota for member, each in metrics if isinstance(each, Known)}
+    quotas = [each for each in known.values() if each]
+    smallest = min((each for each in quotas if each > 0), default=-1) if quotas else DEFAULT_QUOTA
+    return known.get(name) or smallest
+
+
+def largest_size(cluster: WatchedCluster) -> int | None:
+    rows = cluster.status.members if cluster.status else ()
+    return max((row.db_size for row in rows if row.db_size), default=None)
+
+
+def fullness(share: float) -> str:
+    return "bad" if share > QUOTA_ERROR else "warn" if share > QUOTA_WARNING else "good"
+
+
+def percent(share: float) -> str:
+    return "<1 %" if 0 < share < 0.01 else f"{share * 100:.0f} %"
+
+
+def quota_days(cluster: WatchedCluster) -> KeyFigure:
+    title, largest, quota = "Database full", largest_size(cluster), quota_of(cluster)
+    if largest is None:
+        return KeyFigure(title, "?", "unknown", "note", "space")
+    if quota < 0:
+        return KeyFigure(title, "never", "it has no quota", "note", "space")
+    kind, note = fullness(largest / quota), f"{percent(largest / quota)} of {size(quota)}"
+    worry, forecast = f"its database fills {note}", quota_forecast(cluster)
+    if largest >= quota:
+        return KeyFigure(title, "now", note, kind, "space", worry)
+    if forecast is None:
+        return KeyFigure(title, "?", f"{note}; {TOO_LITTLE_DATA}", kind, "space", worry)
+    if forecast.days < SOON_DAYS and kind == "good":
+        kind, worry = "warn", f"its database is full in {forecast.time_left} at this rate"
+    growth = f"; {size(forecast.growth * 3600)} more an hour" if forecast.growth > 0 else ""
+    left = forecast.time_left or "not soon"
+    return KeyFigure(title, left, note + growth, kind, "space", worry)
+
+
+def quota_forecast(cluster: WatchedCluster) -> Forecast | None:
+    """Of the largest database. From the history, or from the sizes of backups while that is too
+    short."""
+    sizes, quota = cluster.writer.sizes, quota_of(cluster)
+    if forecast := remembered_forecast(sizes, quota):
+        return forecast
+    stored = cluster.backups.backups if cluster.backups else ()
+    of_backups = ((each.taken_at.timestamp(), each.size) for each in stored)
+    return remembered_forecast(tuple(sorted((*of_backups, *sizes))), quota)

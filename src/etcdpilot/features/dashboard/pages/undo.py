@@ -1,0 +1,260 @@
+"""Brings back deleted keys, or undoes all changes below a prefix."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+from etcdpilot.console.text import printable
+from etcdpilot.features.dashboard.earlier_keys import UndoOffer, UndoWish, offer_for
+from etcdpilot.features.dashboard.html import Content, Html, joined, tag
+from etcdpilot.features.dashboard.key_values import difference_view
+from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to
+from etcdpilot.features.dashboard.pieces import (
+    NOTHING,
+    actions,
+    button,
+    card,
+    command_box,
+    counted,
+    error_view,
+    hidden_fields,
+    label,
+    not_yet,
+    notice,
+    table,
+    text_field,
+    zone,
+)
+from etcdpilot.model.advice import Command
+from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
+from etcdpilot.model.units import size
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.keys.undoing import KeyUndo, Reversal, UndoPlan
+
+TITLE = "Bring back keys"
+SHOWN, LONGEST_SHOWN = 100, 20_000  # keys, and bytes of a value
+FIELDS = ("prefix", "backup", "at", "revision", "all", "drop-leases", "show", "skip")
+EFFECTS = {
+    "added": ("good", "bring back"),
+    "changed": ("warn", "change back"),
+    "removed": ("bad", "delete"),
+}
+
+
+def wish_of(visit: Visit) -> UndoWish:
+    """A time or a revision goes before the backup, which the form always names."""
+    at, revision = visit.text("at"), visit.number("revision")
+    if visit.text("revision") and not revision:
+        raise SpecError(f"{visit.text('revision')!r} is not a revision.")
+    if at and revision:
+        raise SpecError("Name a time or a revision, not both.")
+    return UndoWish(
+        visit.raw("prefix"),
+        "" if at or revision else visit.text("backup"),
+        revision,
+        at,
+        only_missing=not visit.text("all"),
+        drop_leases=bool(visit.text("drop-leases")),
+    )
+
+
+def same_page(visit: Visit, **other: str | int) -> str:
+    return link_to(visit.cluster, "undo", **{**{x: visit.raw(x) for x in FIELDS}, **other})
+
+
+async def undo_page(visit: Visit) -> Page:
+    cluster, wish = visit.cluster, wish_of(visit)
+    await cluster.list_backups(is_update=visit.is_update)
+    page = Page(
+        TITLE, [("form", wish_form(visit, wish))], None, Command("kv undo PREFIX --since 10m")
+    )
+    if not wish.has_source:
+        return page
+    # The plan stays as it is while somebody reads it.
+    found = await visit.ask_etcd(wish, lambda etcd: offer_for(wish, cluster, etcd), math.inf)
+    if isinstance(found, UndoOffer):
+        body, page.document = offer_view(visit, found), offer_document(found)
+    else:
+        body, page.document = not_yet(found, "The earlier keys are being read…", cluster)
+    page.command = None  # it stands at the plan
+    page.parts.append(("plan", body))
+    return page
+
+
+def wish_form(visit: Visit, wish: UndoWish) -> Html:
+    stored = visit.cluster.backups.backups if visit.cluster.backups else ()
+    names = {
+        each.name.partition("/")[2]: f"{each.taken_at.astimezone():%Y-%m-%d %H:%M:%S %Z}"
+        for each in reversed(stored)
+    }
+    options = [
+        tag("option", x, value=name, selected=name == wish.backup) for name, x in names.items()
+    ]
+    backups = tag("select", options or tag("option", "none", value=""), id="backup", name="backup")
+    scopes = [
+        tag("option", "Bring back deleted keys", value=""),
+        tag("option", "Undo all changes", value="yes", selected=not wish.only_missing),
+    ]
+    form = tag(
+        "form",
+        text_field("prefix", "Keys that begin with", value=wish.prefix.decode(errors="replace")),
+        tag("div", tag("label", "From the backup", for_="backup"), backups, class_="field"),
+        text_field("at", f"or the time ({zone()})", value=wish.at, placeholder="10m, or 14:05"),
+        text_field("revision", "or the revision", value=wish.revision or "", inputmode="numeric"),
+        tag(
+            "div",
+            tag("label", "What", for_="all"),
+            tag("select", scopes, id="all", name="all"),
+            class_="field",
+        ),
+        tag("button", "Show the keys", class_=None if wish.has_source else "main"),
+        method="get",
+        action=address(visit.cluster, "undo"),
+        class_="inline",
+    )
+    return tag("div", form, class_="card")
+
+
+def effect_of(reversal: Reversal) -> str:
+    return reversal.difference.change.value
+
+
+def offer_document(offer: UndoOffer) -> dict[str, Any]:
+    plan = offer.plan
+    return {
+        "approve": offer.token,
+        "revision": plan.revision,
+        "counts": {**dict.fromkeys(EFFECTS, 0), **Counter(map(effect_of, plan.reversals))},
+        "lease_ended": len(plan.expired),
+        "notes": offer.notes,
+        "keys": [{"key": printable(x.key), "change": effect_of(x)} for x in plan.reversals[:SHOWN]],
+    }
+
+
+def offer_view(visit: Visit, offer: UndoOffer) -> Html:
+    plan = offer.plan
+    counts = Counter(map(effect_of, plan.reversals))
+    totals = [
+        label(kind, f"{counted(counts[effect], 'key')} to {words}")
+        for effect, (kind, words) in EFFECTS.items()
+        if counts[effect]
+    ]
+    nothing = "No key is missing." if wish_of(visit).only_missing else "No key differs."
+    summary = card(
+        "What would change",
+        tag("p", totals or label("note", nothing), class_="totals", role="status"),
+        tag("p", " ".join(offer.notes), class_="why"),
+        expired_view(visit, plan),
+        approval(visit, offer, counts) if plan.reversals else None,
+    )
+    return joined([summary, keys_view(visit, plan) if plan.reversals else None])
+
+
+def expired_view(visit: Visit, plan: UndoPlan) -> Html | None:
+    if not plan.expired:
+        return None
+    text = (
+        f"{counted(len(plan.expired), 'key is', 'keys are')} left out, because the lease has ended."
+    )
+    more = button("Write them without a lease", same_page(visit, **{"drop-leases": "yes"}))
+    return notice("warn", tag("p", text), more)
+
+
+def approval(visit: Visit, offer: UndoOffer, counts: Counter[str]) -> Html:
+    command = command_box(offer.command.line(visit.cluster.selection))
+    if not visit.changes:
+        return joined([tag("p", "This dashboard is read-only. On the command line:"), command])
+    keys, only_adds = counted(counts.total(), "key"), counts.total() == counts["added"]
+    form = tag(
+        "form",
+        hidden_fields(approve=offer.token),
+        tag("p", "A key that somebody changes meanwhile stays as it is."),
+        tag("button", f"Bring back {keys}", class_="main")
+        if only_adds
+        else tag("button", f"Change {keys}", class_="main danger"),
+        method="post",
+        action=same_page(visit),
+    )
+    return joined([form, tag("p", "The same on the command line:", class_="why after"), command])
+
+
+def keys_view(visit: Visit, plan: UndoPlan) -> Html:
+    """What loses something comes first."""
+    skipped, show = visit.number("skip"), visit.text("show")
+    ordered = sorted(plan.reversals, key=lambda each: (each.earlier is not None, each.now is None))
+    rows = [key_cells(each, show) for each in ordered[skipped : skipped + SHOWN]]
+    has_more = skipped + SHOWN < len(ordered)
+    caption = f"Keys {skipped + 1:,} to {skipped + len(rows):,} of {len(ordered):,}"
+    values = None if show else actions(button("Show the values", same_page(visit, show="values")))
+    more = (
+        actions(button("Next keys", same_page(visit, skip=skipped + SHOWN))) if has_more else None
+    )
+    found = table(
+        caption, ("Key", "Action", "Value" if show else "Earlier size"), rows, kind="keys"
+    )
+    return joined([values, found if rows else NOTHING, more])
+
+
+def key_cells(reversal: Reversal, show: str) -> list[Content]:
+    now, earlier = reversal.now, reversal.earlier
+    value: Content = size(len(earlier.value)) if earlier else "–"
+    if show and all(len(kv.value) <= LONGEST_SHOWN for kv in (now, earlier) if kv):
+        value = difference_view(now, earlier, secrets=False)
+    return [printable(reversal.key), label(*EFFECTS[effect_of(reversal)]), value]
+
+
+async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
+    """Exactly the plan that was shown."""
+    from etcdpilot.workflows.keys.undoing import KeyUndo
+
+    async def agreed() -> None: ...
+
+    cluster = visit.cluster
+    offer = cluster.questions.answer_to(wish_of(visit))
+    if not isinstance(offer, UndoOffer) or offer.token != form.get("approve"):
+        raise Refused(
+            "Nothing was changed, because this list of keys is out of date.",
+            remedy="Go back, load the page again, and check the new list.",
+        )
+    cluster.questions.forget_all()  # a second click finds no plan
+    failure = None
+    async with cluster.connected() as context:
+        work = KeyUndo(context.connection.client(), offer.plan)
+        try:
+            await work.run(agreed)
+        except ClusterFailed as error:
+            failure = error
+    cluster.questions.forget_all()
+    if work.undone:
+        what = f"{counted(len(work.undone), 'key')} got back an earlier state in the dashboard"
+        cluster.writer.did("keys", what)
+    body = joined(list(result_view(visit, work, failure)))
+    return Page(TITLE, [], None, fixed=body, is_answer=True, status=400 if failure else 200)
+
+
+def result_view(visit: Visit, work: KeyUndo, failure: ClusterFailed | None) -> Iterator[Html]:
+    cluster, plan = visit.cluster, work.plan
+    is_whole = len(work.undone) == len(plan.reversals)
+    verb = "brought back" if wish_of(visit).only_missing else "changed"
+    done = f"{len(work.undone):,} of {counted(len(plan.reversals), 'key')} {verb}."
+    yield notice("good" if is_whole else "warn", tag("strong", done), role="status")
+    for keys, why in (
+        (work.kept, "Kept, because others have changed them meanwhile"),
+        (work.expired, "Left out, because their lease has just ended"),
+    ):
+        if keys:
+            more = f" and {len(keys) - 20:,} more" if len(keys) > 20 else ""
+            yield notice("warn", f"{why}: {', '.join(map(printable, keys[:20]))}{more}")
+    if failure is not None:
+        yield error_view(failure, cluster)
+    folder = plan.prefix[: plan.prefix.rfind(b"/") + 1]
+    back = link_to(cluster, "undo", prefix=plan.prefix, revision=plan.revision, all="yes")
+    yield actions(
+        button("Show what is left", same_page(visit), "main") if failure else None,
+        button("Open the keys", link_to(cluster, "keys", prefix=folder)),
+        button("Take this back…", back) if work.undone else None,
+    )

@@ -1,0 +1,175 @@
+"""The pieces that pages are made of."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from etcdpilot.console.status import quorum_text
+from etcdpilot.features.dashboard.html import Content, Html, joined, tag
+from etcdpilot.model.advice import Advice, Remedy, rendered, set_apart
+
+if TYPE_CHECKING:
+    from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.model.errors import EtcdpilotError
+    from etcdpilot.model.state.membership import Quorum
+
+SIGNS = {"good": "✓", "bad": "✕", "warn": "!", "work": "…", "note": "i"}
+NOTHING = Html("")
+
+
+def sign(kind: str, spoken: str = "") -> Html:
+    """An icon of style.css. Its shape differs too: the colour is never the only signal."""
+    if spoken:
+        return tag("span", class_=f"sign {kind}", role="img", aria_label=spoken)
+    return tag("span", class_=f"sign {kind}", aria_hidden="true")
+
+
+def label(kind: str, text: str) -> Html:
+    return tag("span", sign(kind), tag("span", text), class_=f"label {kind}")
+
+
+def notice(kind: str, *content: Content, role: str | None = None) -> Html:
+    return tag("div", sign(kind), tag("div", content), class_=f"notice {kind}", role=role)
+
+
+def button(text: str, href: str, kind: str = "", *, spoken: str | None = None) -> Html:
+    """A link that looks like a button. It changes nothing by itself."""
+    return tag("a", text, href=href, class_=f"button {kind}".strip(), aria_label=spoken)
+
+
+def actions(*buttons: Content) -> Html:
+    return tag("div", buttons, class_="actions")
+
+
+def card(title: str, *content: Content, beside: Content = None) -> Html:
+    head = tag("div", tag("h2", title), beside, class_="head")
+    return tag("section", head, content, class_="card")
+
+
+def empty(text: str, *more: Content) -> Html:
+    """In place of a list without rows: why, and what to do."""
+    return tag("div", tag("p", text), more, class_="empty")
+
+
+def hidden_fields(**fields: object) -> list[Html]:
+    given = ((name, value) for name, value in fields.items() if value not in ("", None))
+    return [tag("input", type="hidden", name=name, value=value) for name, value in given]
+
+
+def text_field(name: str, title: str, **attributes: object) -> Html:
+    attributes = {"id": name, "autocomplete": "off", "spellcheck": "false", **attributes}
+    field = tag("input", name=name, **attributes)
+    return tag("div", tag("label", title, for_=attributes["id"]), field, class_="field")
+
+
+def facts(rows: Iterable[tuple[str, Content]]) -> Html:
+    return tag("dl", [[tag("dt", name), tag("dd", value)] for name, value in rows], class_="facts")
+
+
+def command_box(command: str) -> Html:
+    copy = tag("button", "Copy", type="button", data_copy=command, aria_label=f"Copy {command}")
+    return tag("div", tag("code", command), copy, class_="command")
+
+
+def table(
+    caption: str,
+    head: Sequence[str],
+    rows: Iterable[Sequence[Content]],
+    *,
+    numbers: Sequence[str] = (),
+    kind: str = "",
+) -> Html:
+    """`numbers`: columns that are aligned to the right. On a narrow screen each row becomes a card,
+    whose cells begin with the title of the column."""
+    kinds = ["number" if each in numbers else None for each in head]
+    columns = [tag("th", x, scope="col", class_=own) for x, own in zip(head, kinds, strict=True)]
+    body = []
+    for first, *others in rows:
+        cells = [
+            tag("td", tag("div", cell), data_label=name, data_none=cell in ("", "–"), class_=own)
+            for name, cell, own in zip(head[1:], others, kinds[1:], strict=True)
+        ]
+        body.append(tag("tr", tag("th", first, scope="row"), cells))
+    content = [tag("caption", caption), tag("thead", tag("tr", columns)), tag("tbody", body)]
+    return tag("div", tag("table", content, class_=kind or None), class_="table")
+
+
+def counted(number: int, one: str, many: str = "") -> str:
+    """`30,000 keys`."""
+    return f"{number:,} {one if number == 1 else many or one + 's'}"
+
+
+def whole(number: int | None) -> str:
+    return "–" if number is None else f"{number:,}"
+
+
+def local(at: float) -> datetime:
+    """In the time zone of this machine, as on the command line. The browser may have another."""
+    return datetime.fromtimestamp(at, UTC).astimezone()
+
+
+def zone() -> str:
+    return datetime.now(UTC).astimezone().tzname() or "local time"
+
+
+def when(at: datetime, *, seconds: bool = False) -> Html:
+    form = "%Y-%m-%d %H:%M:%S %Z" if seconds else "%Y-%m-%d %H:%M %Z"
+    return tag("time", f"{at.astimezone():{form}}", datetime=at.isoformat(timespec="seconds"))
+
+
+def quorum_view(quorum: Quorum) -> Html:
+    """One sign for each voter: those that answer, that run without a leader, and the others."""
+    gone = quorum.voters - quorum.answering - quorum.leaderless
+    signs = "●" * quorum.answering + "◐" * quorum.leaderless + "○" * gone
+    kind = "" if quorum.tolerance > 0 else "thin" if quorum.holds else "none"
+    return tag(
+        "span",
+        tag("span", signs, class_="voters", aria_hidden="true"),
+        f" {quorum_text(quorum)}",
+        class_=f"quorum {kind}",
+    )
+
+
+def paragraphs(advice: Advice, cluster: WatchedCluster) -> Iterator[Html]:
+    """Sentences, and a box for each command that is not within one, and for each indented line
+    that is no sentence."""
+    for line in Remedy(advice).lines():
+        command = set_apart(line)
+        text = rendered(Remedy(line[:-1] if command else line), cluster.selection)
+        if text.startswith("  ") and text.strip() and not text.rstrip().endswith((".", ":")):
+            yield command_box(text.strip())
+        elif text.strip():
+            yield tag("p", with_code(text.strip()))
+        if command:
+            yield command_box(command.line(cluster.selection))
+        if command and command.remark:
+            yield tag("p", command.remark)
+
+
+def with_code(text: str) -> Html:
+    """What stands between backticks is code."""
+    pieces = text.rstrip().split("`")
+    if len(pieces) % 2 == 0:
+        return joined(text)
+    return joined([tag("code", each) if place % 2 else each for place, each in enumerate(pieces)])
+
+
+def waiting(text: str) -> Html:
+    return tag("p", label("work", text), role="status")
+
+
+def not_yet(
+    found: EtcdpilotError | None, text: str, cluster: WatchedCluster
+) -> tuple[Html, object]:
+    """What a page shows, and its document, while something is not known."""
+    if found is None:
+        return waiting(text), None
+    return error_view(found, cluster), {"error": rendered(found.whole, cluster.selection)}
+
+
+def error_view(error: EtcdpilotError, cluster: WatchedCluster, kind: str = "bad") -> Html:
+    why = [tag("p", with_code(each)) for each in error.why.splitlines()]
+    what = tag("p", tag("strong", with_code(error.what)))
+    return notice(kind, what, why, list(paragraphs(error.advice, cluster)))

@@ -1,0 +1,78 @@
+"""What is measured of each member every few seconds."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, NamedTuple
+
+from etcdpilot.model.knowledge import Known
+from etcdpilot.workflows.live.rates import member_view, metrics_before
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.evidence import Histogram
+    from etcdpilot.workflows.live.sampling import MemberSample, TopSample
+
+
+class MemberReading(NamedTuple):
+    """One row of the history. Times in seconds, sizes in bytes, rates a second. None: unknown."""
+
+    at: float  # since 1970
+    member: str
+    fsync: float | None = None  # p99
+    backend_commit: float | None = None  # p99
+    read: float | None = None  # one linearizable read
+    requests: float | None = None
+    writes: float | None = None  # revisions
+    cpu: float | None = None  # 1 is one core
+    memory: float | None = None
+    size: float | None = None
+    used: float | None = None
+    revision: float | None = None
+
+
+def readings_between(earlier: TopSample, now: TopSample) -> Iterator[MemberReading]:
+    """Of the members that have answered."""
+    for member in now.members:
+        if isinstance(member.status, Known):
+            yield reading_of(member, member.status.value.revision, earlier, now)
+
+
+def reading_of(
+    member: MemberSample, revision: int, earlier: TopSample, now: TopSample
+) -> MemberReading:
+    view = member_view(member, earlier, now)
+    reading = MemberReading(
+        now.at.timestamp(),
+        member.name,
+        read=view.read,
+        requests=view.requests,
+        cpu=view.processor,
+        memory=view.memory,
+        size=view.size,
+        used=view.used,
+        revision=revision,
+    )
+    if not isinstance(member.metrics, Known):
+        return reading
+    before, metrics = metrics_before(member, earlier), member.metrics.value
+    then, seconds = earlier.member(member.name), (now.at - earlier.at).total_seconds()
+    if before is None or then is None or not isinstance(then.status, Known) or seconds <= 0:
+        return reading
+    return reading._replace(
+        fsync=p99(metrics.wal_fsync.since(before.wal_fsync)),
+        backend_commit=p99(metrics.backend_commit.since(before.backend_commit)),
+        writes=max(0, revision - then.status.value.revision) / seconds,
+    )
+
+
+def p99(histogram: Histogram) -> float | None:
+    """Interpolated within its bucket, as Prometheus does. None if nothing was counted."""
+    wanted, lower, below = 0.99 * histogram.count, 0.0, 0
+    for bound, count in histogram.buckets:
+        if count >= wanted > 0:
+            if math.isinf(bound):
+                return lower
+            return lower + (bound - lower) * (wanted - below) / (count - below)
+        lower, below = bound, count
+    return None

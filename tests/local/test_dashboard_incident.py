@@ -1,0 +1,150 @@
+"""An incident as somebody sees it who keeps the dashboard open: in Chromium, with five members."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from lab.probes import until
+from tests.accessibility import shortcomings
+from tests.local.changing import Cluster
+from tests.local.dashboard_server import PATIENCE, Server, chromium_at, expect
+
+pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
+
+NAMES = [f"etcd-{number}" for number in range(5)]
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    cluster = Cluster.at(tmp_path_factory.mktemp("incident"))
+    found = Server(cluster)
+    try:
+        cluster.begin_with(5)
+        found.start()
+        found.log_in()
+        yield found
+    finally:
+        if found.process is not None:
+            found.kill()
+        cluster.destroy()
+
+
+@pytest.fixture(scope="module")
+def page(server: Server) -> Iterator[Any]:
+    with chromium_at(server) as found:
+        yield found
+
+
+def expect_overview(page: Any, verdict: str, word: str, roles: dict[str, str]) -> None:
+    """Without loading the page again. `word` and the roles are patterns."""
+    expect(page.get_by_role("status").first).to_contain_text(verdict)
+    expect(page).to_have_title(re.compile(f"^. ({word}) · "))
+    expect(page.locator("header .health")).to_contain_text(re.compile(word))
+    for name in NAMES:
+        role = page.get_by_role("row", name=name).locator('[data-label="Role"]')
+        expect(role).to_have_text(re.compile(f"^({roles.get(name, 'leader|follower')})$"))
+    expect_first_screen(page)
+
+
+def expect_first_screen(page: Any) -> None:
+    expect(page.locator("table.members tbody tr")).to_have_count(5)
+    expect(page.locator(".chart")).to_have_count(6)
+    for each in page.locator(
+        ".verdict, table.members tbody tr, .chart, .events li >> visible=true"
+    ).all()[:13]:
+        expect(each).to_be_in_viewport(ratio=1)
+    assert page.evaluate("scrollY") == 0
+
+
+def expect_health(page: Any) -> None:
+    """The disk of a busy machine may deserve a warning."""
+    expect_overview(page, "dev is healthy", r"Healthy|\d warnings?", {})
+
+
+def test_the_charts_of_all_members_show_their_values_to_the_pointer_and_the_keyboard(page: Any):
+    expect_health(page)
+    memory = page.get_by_role("img", name="Memory: max")
+    expect(memory.locator(".curve")).to_have_count(5)
+    box = memory.bounding_box()
+    memory.hover(position={"x": box["width"] / 2, "y": 20})
+    expect(page.locator("#tip .row")).to_have_count(5)
+    page.mouse.move(0, 0)
+    expect(page.locator("#tip")).to_be_hidden()
+
+    def shows_a_value() -> bool:
+        memory.focus()
+        page.keyboard.press("Escape")
+        for _ in range(12):
+            page.keyboard.press("ArrowLeft")
+            if re.search(r"etcd-4\s*\d+\.\d MiB", page.locator("#tip").inner_text()):
+                return True
+        return False
+
+    until(shows_a_value, PATIENCE)
+    page.keyboard.press("Escape")
+
+
+def test_the_overview_is_right_at_each_moment_and_the_timeline_survives_a_restart(
+    server: Server, page: Any
+):
+    cluster, overview = server.cluster, f"http://127.0.0.1:{server.port}/c/dev/"
+    page.goto(overview)
+    expect_health(page)
+
+    first = cluster.leader()
+    second, third, *survivors = (name for name in NAMES if name != first)
+    cluster.kill(first)
+    expect_overview(page, f"dev works, but {first} is down.", "Degraded", {first: "down"})
+
+    cluster.kill(second)
+    cluster.kill(third)
+    roles = dict.fromkeys((first, second, third), "down") | dict.fromkeys(survivors, "no leader")
+    expect_overview(page, "dev cannot accept writes", "No quorum", roles)
+    expect(page.locator(".verdict")).to_contain_text("2 of 5 voters run")
+    # Starting them loses nothing, unlike `recover quorum`.
+    expect(page.locator(".verdict code")).to_have_text(re.compile("^etcdpilot (apply|up)$"))
+    assert shortcomings(server.ask("GET", "/")[2]) == []
+
+    page.get_by_role("link", name=first, exact=True).first.click()
+    expect(page.get_by_role("list", name=f"Log of {first}")).to_contain_text("etcd")
+    expect(page).to_have_title(re.compile("No quorum"))
+    assert shortcomings(server.ask("GET", f"/c/dev/member?name={first}")[2]) == []
+    page.get_by_role("link", name=f"Start {first}").click()
+    page.get_by_role("button", name="Approve and carry out").wait_for()
+    steps = page.locator(".steps").inner_text()
+    assert {x for x in NAMES if x in steps} == {first, second, third}
+    page.get_by_role("button", name="Approve and carry out").click()
+    expect(page.get_by_role("status").first).to_contain_text("done")
+    page.get_by_role("link", name="Overview").click()
+    expect_health(page)
+
+    def told() -> list[str]:
+        return [each["what"] for each in reversed(server.document("/c/dev/timeline.json"))]
+
+    until(lambda: any(each.startswith("The quorum is back") for each in told()), PATIENCE)
+    before = [each for each in told() if "quorum" in each or "down" in each]
+    server.kill()
+    expect(page.get_by_text("this page is out of date")).to_be_visible()
+    expect(page).to_have_title(re.compile("Out of date"))
+    server.start()
+    expect_health(page)
+    expect(page.get_by_text("this page is out of date")).to_be_hidden()
+
+    page.get_by_role("link", name="Timeline").click()
+    events = page.locator("table.list")
+    for what in (*before, "Plan: up"):
+        expect(events).to_contain_text(what)
+    story = "\n".join(told())
+    assert re.search(
+        rf"(?s){first} is down.*The quorum is lost.*Plan: up.*The quorum is back", story
+    ), story
+    assert all(re.search(rf"{name}.* down", story) for name in (second, third)), story
+    assert not any(re.search(rf"{name}.* down", story) for name in survivors), story
+    expect(page.locator(".plot .outage").first).to_have_attribute("d", re.compile("^M"))
+    lost = next(x["at"] for x in server.document("/c/dev/timeline.json") if "is lost" in x["what"])
+    readings = server.document("/c/dev/history.json")["readings"]
+    assert {each["member"] for each in readings if each["at"] < lost} == set(NAMES)
