@@ -86,6 +86,16 @@ async def test_an_approved_plan_that_fails_before_its_first_step_shows_the_error
     assert "This test has no cluster." in str(shown.error)
 
 
+async def test_a_plan_that_took_long_is_shown_before_another_is_made(
+    cluster: WatchedCluster,
+) -> None:
+    planner = Planner(cluster)
+    proposal = planner.propose(RESTART)
+    proposal.made -= 60
+    await proposal.making
+    assert planner.propose(RESTART, fresh=True) is proposal
+
+
 async def test_a_second_approval_leads_to_the_run_of_the_first_one(
     cluster: WatchedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -163,6 +163,7 @@ class Planner:
             proposal.error = error
         except Exception as error:
             proposal.error = unforeseen(error)
+        proposal.made = time.monotonic()  # else a slow one is too old before anybody has seen it
         asyncio.get_running_loop().call_soon(self.cluster.news.tell)  # once this task is done
 
     async def _carry_out(self, proposal: PlanForAction, dialog: Approving) -> None:
