@@ -101,7 +101,7 @@ def written_out(names: tuple[str, ...], defaults: dict[str, Any], write: Any) ->
     Compiling it takes as long as creating a hundred values."""
     defaulted = [f"{name}=defaults[{name!r}]" if name in defaults else name for name in names]
     lines = [f"    write_{name}(self, {name})" for name in names]
-    scope = {"defaults": defaults}
+    scope = {"__name__": __name__, "defaults": defaults}
     scope |= {f"write_{name}": each for name, each in zip(names, write, strict=True)}
     exec("\n".join((f"def __init__(self, {', '.join(defaulted)}):", *lines, "    pass")), scope)  # noqa: S102
     return scope["__init__"]
