@@ -14,6 +14,7 @@ import asyncio
 import base64
 import ssl
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -69,7 +70,7 @@ class SimulatedMember:
 class Simulation(grpc.GenericRpcHandler):
     def __init__(self, namespace: str, folder: Path) -> None:
         self.namespace, self.folder, self.api = namespace, folder, opening.open_api()
-        self.real = grpc.aio.insecure_channel(f"127.0.0.1:{REAL_PORT}")
+        self.real = grpc.insecure_channel(f"127.0.0.1:{REAL_PORT}")
         self.by_port: dict[int, SimulatedMember] = {}  # of its connection to the rewriting server
         self.listening: set[SimulatedMember] = set()
 
@@ -78,12 +79,12 @@ class Simulation(grpc.GenericRpcHandler):
         if method is None or method.kind is not methods.CallKind.UNARY:
             return None
 
-        async def answer(request: bytes, context) -> bytes:
+        def answer(request: bytes, context) -> bytes:
             member = self.by_port[int(context.peer().rpartition(":")[2])]
             try:
-                real = await self.real.unary_unary(method.path)(request)
-            except grpc.aio.AioRpcError as error:
-                await context.abort(error.code(), error.details())
+                real = self.real.unary_unary(method.path)(request)
+            except grpc.RpcError as error:
+                context.abort(error.code(), error.details())
             return member.as_its_own(method.answer.FromString(real)).SerializeToString()
 
         return grpc.unary_unary_rpc_method_handler(answer)
@@ -154,10 +155,11 @@ async def simulate(namespace: str, etcd: str, folder: Path) -> None:
     await asyncio.create_subprocess_exec(
         etcd, *options, f"--data-dir={folder}/data", "--log-level=error"
     )
-    simulation, server = Simulation(namespace, folder), grpc.aio.server()
+    # With threads: gRPC's server for asyncio stops answering after clients have given up calls.
+    simulation, server = Simulation(namespace, folder), grpc.server(ThreadPoolExecutor(32))
     server.add_generic_rpc_handlers([simulation])
     server.add_insecure_port(f"127.0.0.1:{REWRITING_PORT}")
-    await server.start()
+    server.start()
     await simulation.run_pods()
 
 
