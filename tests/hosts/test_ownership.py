@@ -240,7 +240,7 @@ def test_the_printed_command_frees_the_host_of_a_former_member(site: Site) -> No
     host = site.lab.hosts[2]
 
     def free(said: str) -> None:
-        assert f"host {host.address}" in said
+        assert f"--only-host {host.address}" in said
         words = ("destroy", "--only-host", host.address, "--yes-i-mean", host.address)
         until(lambda: site.run(*words, code=None).returncode == 0, 30)
         assert left_over(host) == ""

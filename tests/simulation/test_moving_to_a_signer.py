@@ -24,7 +24,7 @@ def test_a_cluster_with_two_cas_rotates_to_a_signer_and_then_to_another_one(begi
         set_signer(user, site.new_signer(turn) | {"peers": site.new_signer(f"{turn}-peers")})
         must(user, "pki rotate-ca --again")
         assert ca_keys(user) == []
-    must(user, f"member replace etcd-1 --host {HOSTS[5]}")
+    must(user, f"member replace etcd-1 {HOSTS[5]}")
     must(user, "plan --exit-code")
     assert why_unhealthy(user) == ""
 

@@ -69,14 +69,6 @@ MEANINGS = {
 }
 # The usual name of these meanings had another one in that command before, which must keep working.
 SECOND_NAMES = {("--host", "--via")}
-NOT_YET = (
-    "console/dialog.py",
-    "planning/checks/given.py",
-    "workflows/diagnose.py",
-    "diagnosing/membership.py",
-    "workflows/execute.py",
-    "kubernetes-pods.md",
-)
 
 
 def visible_options():
@@ -171,7 +163,6 @@ def test_advice_uses_the_spellings_of_the_help():
     found = {
         place: list(former_spellings(advice.typed(command, Selection())))
         for place, command in advice.every_command()
-        if not place.startswith(NOT_YET)
     }
     assert {place: each for place, each in found.items() if each} == {}
 
@@ -181,7 +172,6 @@ def test_the_manual_uses_the_spellings_of_the_help():
     found = {
         (page.name, line): list(former_spellings(line.split()))
         for page in pages
-        if page.name not in NOT_YET
         for line in commands_in(page)
     }
     assert {place: each for place, each in found.items() if each} == {}

@@ -334,7 +334,8 @@ def test_a_ca_that_expires_is_reported_a_year_before(days: int, warned: bool):
         )
     )
     assert (
-        any("peer-ca and its certificates expire in" in each for each in found.warnings) is warned
+        any("The CA peer-ca and its certificates expire in" in each for each in found.warnings)
+        is warned
     )
 
 

@@ -22,22 +22,6 @@ TERMS = {
 }
 # They have keys of files, and the words of plans that earlier releases have saved.
 NO_MESSAGES = ("clusterfile/resource.py", "model/plans/saved_plans.py")
-# Not converted yet.
-NO_MESSAGES += (
-    "observing/causes.py",
-    "planning/converge/encryption.py",
-    "planning/checks/lifetimes.py",
-    "planning/checks/given.py",
-    "planning/checks/certificates.py",
-    "planning/commands/restoring.py",
-    "applying/clients.py",
-    "applying/signing.py",
-    "applying/trust.py",
-    "diagnosing/membership.py",
-    "clusterfile/certificate_checks.py",
-    "clusterfile/schema.py",
-    "platforms/kubernetes.py",
-)
 
 
 def messages_in(module):

@@ -158,13 +158,13 @@ def signer(wanted: ClusterSpec, state: StateFolder) -> Issue:
     if not wanted.tls.issuer.issues_here:
         raise SpecError(
             f"The certificates of {wanted.name} are not issued by etcdpilot.",
-            remedy="Request a client certificate from the authority that signs them.",
+            remedy="Request a client certificate from the CA that signs them.",
         )
     try:
         return issuer_of(client_authority(wanted), wanted, state)
     except KeyError:
         raise SpecError(
-            f"No certificate authority of {wanted.name} was found.",
+            f"No CA of {wanted.name} was found.",
             why=f"Its key is not in {state.places.whole}.",
             remedy="Create the cluster first ("
             + Command("apply")

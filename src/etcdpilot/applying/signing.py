@@ -70,7 +70,7 @@ def kept_key(key_pem: str, wanted: ClusterSpec) -> str:
         return key_pem
     from etcdpilot.pki import keys
 
-    key = keys.load_key(key_pem.encode(), source="The authority's key")
+    key = keys.load_key(key_pem.encode(), source="The CA's key")
     return keys.key_pem(key, ca_passphrase(new=True)).decode()
 
 
@@ -138,7 +138,7 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
 
 def read(path: str, *, is_key: bool = False) -> str:
     try:
-        require_trusted(Path(path), "The file of the signing authority", there=True)
+        require_trusted(Path(path), "The file of the signing CA", there=True)
         return read_pem(path, is_key=is_key).decode()
     except OSError as error:
         raise SpecError(f"{path} cannot be read.", why=f"{error.strerror}.") from None

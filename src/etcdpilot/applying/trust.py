@@ -49,7 +49,7 @@ class Listener:
 
 def all_accept(place: Family, context: StepContext) -> AsyncIterator[str]:
     """Wait until all members accept certificates of these authorities."""
-    explain_error = "does not trust the new authority"
+    explain_error = "does not trust the new CA"
     return all_listeners(place, context, lambda _, met: met.accepted, explain_error)
 
 
@@ -59,7 +59,7 @@ def all_refuse(place: Family, context: StepContext) -> AsyncIterator[str]:
     def refuses(_: Listener, met: Handshake) -> bool:
         return met.outcome is HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY
 
-    return all_listeners(place, context, refuses, "still trusts the old authority")
+    return all_listeners(place, context, refuses, "still trusts the old CA")
 
 
 def all_show(context: StepContext) -> AsyncIterator[str]:

@@ -131,8 +131,8 @@ def check_given(given: schema.GivenSection, document: Document, report: Report) 
         problem = "all members share one key, so one stolen key is enough to act as any member; use {name} in the path"
         report.warn((*path, "server-key"), problem)
     if sources["peer_ca"] == sources["client_ca"] and not document["tls"]["subject"]["common_name"]:
-        problem = "with a single authority, every client certificate is accepted on the peer ports"
+        problem = "with a single CA, every client certificate is accepted on the peer ports"
         report.warn(
             (*path, "peer-ca"),
-            f"{problem}; use another authority for peers, or give all members one common name, and write it into tls.subject",
+            f"{problem}; use another CA for peers, or give all members one common name, and write it into tls.subject",
         )

@@ -236,7 +236,7 @@ class TlsFilesSection(Section):
     peer_cert: CertificateFile | None = optional("Peer certificate.", "peer.crt")
     peer_key: CertificateFile | None = optional("Its key.", "peer.key")
     client_ca: CertificateFile | None = optional(
-        "CA of servers and clients. Default: client-ca.crt, or ca.crt with a single authority."
+        "CA of servers and clients. Default: client-ca.crt, or ca.crt with a single CA."
     )
     peer_ca: CertificateFile | None = optional(
         "CA of peers. Default: peer-ca.crt, or ca.crt with a single CA."

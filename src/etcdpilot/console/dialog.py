@@ -162,7 +162,7 @@ def require_named_removals(plan: Plan, named: Collection[str]) -> None:
         raise Refused(
             f"{', '.join(unnamed)} would leave the cluster, because the cluster file does not contain it any more.",
             why="The line may be missing by mistake, so this needs its own confirmation.",
-            remedy=Remedy("To confirm, run:", Command("apply").option("--remove", *unnamed)),
+            remedy=Remedy("To confirm, run:", Command("apply").option("--allow-removal", *unnamed)),
         )
 
 

@@ -57,7 +57,7 @@ def down(evidence: ClusterEvidence) -> Iterator[Finding]:
         elif quorum.holds:
             after = f"{quorum.tolerance} more may fail before writes stop."
         else:
-            after = "It is needed for a majority."
+            after = "It is needed for the quorum."
         reason_why, todo = why_down(member, evidence)
         yield Finding(
             "CLU-004",
@@ -126,7 +126,7 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
 
 def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
     if len(evidence.members) > 1:
-        replace = Command("member replace {} --host HOST", member.name)
+        replace = Command("member replace {} HOST", member.name)
         return "Start the machine. If it is gone for good: " + replace
     return Remedy(  # nobody could give its data to a replacement
         "Start the machine. If it has a new address:",

@@ -19,6 +19,7 @@ from etcdpilot.etcd.tls_context import client_context
 from etcdpilot.kube import errors
 from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials
 from etcdpilot.kube.login import KubeLogin
+from etcdpilot.libs.tracing import traced
 from etcdpilot.model.errors import SpecError
 
 CONNECT_SECONDS, ANSWER_SECONDS = 10.0, 30.0
@@ -83,7 +84,8 @@ class KubeTransport:
                 request.headers["Authorization"] = credentials.authorization
             with self.translated(doing):
                 try:
-                    response = await self._pool(credentials).handle_async_request(request)
+                    with traced("k8s", method, path):
+                        response = await self._pool(credentials).handle_async_request(request)
                 except (*BROKEN, *NOT_CONNECTED):
                     # A wrong address or certificate is reported at once.
                     if self._has_answered and await may_repeat():

@@ -124,7 +124,7 @@ CAUSES = (
     ),
     Cause(
         r"certificate signed by unknown authority",
-        "a peer shows a certificate of another authority",
+        "a peer shows a certificate of another CA",
         Command("pki status")
         + " shows which certificate it is. "
         + Command("apply")
@@ -365,7 +365,7 @@ CAUSES = (
     ),
     Cause(
         r"Failed at step (\S+) spawning|Failed to load environment files",
-        "systemd cannot run it: its program, its user, its directory or its environment file is missing",
+        "systemd cannot run it: its binary, its user, its directory or its environment file is missing",
         APPLY,
         fault=StartFault.SERVICE,
     ),

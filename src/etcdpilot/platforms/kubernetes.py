@@ -89,7 +89,7 @@ class MemberPods(Platform):
         if any(posixpath.basename(file.path) == pods.STATEFUL_SET_FILE for file in changed):
             return "its pod changes"
         if host.pod is not None and host.pod.is_outdated:
-            return "its pod is older than its settings or its trusted authorities"
+            return "its pod is older than its settings or its trusted CAs"
         return ""
 
     def has_service(self, host: HostObservation) -> bool:

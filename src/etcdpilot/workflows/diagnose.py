@@ -435,7 +435,7 @@ def still_installed(
             machine.host,
             "The member on this host was removed from the cluster, but its etcd is still installed there.",
             "This etcd may wait for the other members at every boot, and then the host does not finish its boot.",
-            Remedy("Remove it from this host:", Command("destroy --host {}", machine.host)),
+            Remedy("Remove it from this host:", Command("destroy --only-host {}", machine.host)),
         )
         for machine, host in hosts.items()
         if machine not in wanted.former

@@ -585,7 +585,7 @@ def require_complete(outcome: ChangeOutcome) -> None:
             Remedy(
                 f"Start the {machine} and run this again. If the machine is gone for good, replace the member:",
                 Command("member replace {}", names[0]).plus(
-                    "--host HOST" if outcome.wanted.abilities.needs_host else ""
+                    "HOST" if outcome.wanted.abilities.needs_host else ""
                 ),
             ),
             UpgradeFirst.of(outcome.wanted, oldest, names) if oldest else None,

@@ -26,7 +26,7 @@ def open_peer_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
     ):
         yield Refusal(
             "Every client certificate would be accepted on the peer ports of this cluster.",
-            "tls.authorities is single, so the same authority signs clients and members. A program with a client certificate "
+            "tls.authorities is single, so the same CA signs clients and members. Whoever has a client certificate "
             "could join as a member and change all data.",
             "Remove `authorities: single` from the cluster file, or give all members one common name with\n"
             "    tls: {subject: {CN: NAME}}\nTo accept this, write\n    tls: {clients-may-be-peers: true}",
@@ -112,7 +112,7 @@ def operator_due(inputs: PlanningInput) -> str:
     if is_running_out(own, inputs.now):
         return ends(own, inputs.now)
     if recorded.operator_trust != bundle_hash((name,), recorded):
-        return "the authorities that etcdpilot trusts are not those of the cluster"
+        return "the CAs that etcdpilot trusts are not those of the cluster"
     return ""
 
 
@@ -130,7 +130,7 @@ def due(
     if observed is None:
         return "it is missing"
     if authority is None:
-        return f"the authority {spec.authority} is new"
+        return f"the CA {spec.authority} is new"
     if observed.authority_key_id != authority.facts.subject_key_id:
         return f"it was not signed by this cluster's {spec.authority}"
     if missing := sorted(set(spec.hosts) - set(observed.hosts)):

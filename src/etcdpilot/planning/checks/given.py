@@ -34,7 +34,7 @@ def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     for finding in recorded.given.authorities:
         if finding.stops:
             yield Refusal(
-                f"The authority in {finding.where} {finding.what}.",
+                f"The CA in {finding.where} {finding.what}.",
                 finding.why,
                 remedy_for_authority(given),
             )
@@ -91,7 +91,7 @@ def given_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Adv
     yield from signer_warnings(recorded)
     for finding in recorded.given.authorities:
         if not finding.stops and finding.severity is not Severity.INFO:
-            yield f"The authority in {finding.where} {finding.what}. {finding.why}"
+            yield f"The CA in {finding.where} {finding.what}. {finding.why}"
     for pair in recorded.given.pairs:
         for finding in pair.findings:
             if not finding.stops and finding.severity is not Severity.INFO:
@@ -152,7 +152,7 @@ def needs_requests(unusable: list[GivenPair], pairs: tuple[GivenPair, ...]) -> R
     )
     remedy = Remedy(
         "Have new requests signed, import the certificates, and continue:",
-        request.option("--address", *(f"{owner}={host}" for owner, host in missing)),
+        request.option("--new-address", *(f"{owner}={host}" for owner, host in missing)),
         Command("pki import FILES…"),
         Command("apply", resumes=True),
     )
@@ -185,8 +185,8 @@ def crossing(breaks: tuple[Finding, ...], *, answers: bool) -> Refusal:
     reasons = "; ".join(f"{each.where} {each.what}" for each in breaks)
     if not answers:
         return Refusal(
-            "No member answers, and these certificates are signed by another authority than the one that the members trust.",
-            f"etcd reads authorities only when it starts. {reasons[0].upper()}{reasons[1:]}. {UNTOUCHED}",
+            "No member answers, and these certificates are signed by another CA than the one that the members trust.",
+            f"etcd reads CAs only when it starts. {reasons[0].upper()}{reasons[1:]}. {UNTOUCHED}",
             Remedy(
                 "Stop all members and start them with the new files. Their data is kept:",
                 Command("down"),
@@ -197,8 +197,8 @@ def crossing(breaks: tuple[Finding, ...], *, answers: bool) -> Refusal:
     return Refusal(
         "Members would stop trusting each other while these certificates are installed.",
         f"{breaks[0].why} {reasons[0].upper()}{reasons[1:]}. {UNTOUCHED}",
-        f"Replace an authority in three steps, each followed by {mention('apply')}: first install a file with "
-        "the old and\nthe new authority; then the new certificates; then the new authority alone.",
+        f"Replace a CA in three steps, each followed by {mention('apply')}: first install a file with "
+        "the old and\nthe new CA; then the new certificates; then the new CA alone.",
         "I13",
     )
 
@@ -222,10 +222,10 @@ def issue_again(pair: GivenPair) -> Advice:
 
 def remedy_for_authority(given: GivenFiles) -> Advice:
     if given.imported:
-        return Remedy("Import the authority that signed:", Command("pki import --ca CA.crt"))
+        return Remedy("Import the CA that signed:", Command("pki import --ca CA.crt"))
     if secret_of(given.client_ca):
         return "Correct the Secrets in tls.secrets: each needs the CA that signed it as ca.crt."
-    return "Write the path of the authority that signed them into client-ca or peer-ca below tls.given, and run this again."
+    return "Write the path of the CA that signed them into client-ca or peer-ca below tls.given, and run this again."
 
 
 def clock_refusals(inputs: PlanningInput) -> Iterator[Refusal]:

@@ -136,8 +136,8 @@ def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         )
     elif missing and trusting:
         yield Refusal(
-            f"{listed(tuple(missing))} would be a new authority, which {listed(tuple(trusting))} would not trust.",
-            "The members use other authorities, whose keys are not in the state directory.",
+            f"{listed(tuple(missing))} would be a new CA, which {listed(tuple(trusting))} would not trust.",
+            "The members use other CAs, whose keys are not in the state directory.",
             Remedy(
                 "If tls.authorities was changed in the cluster file, undo that. If the keys are on another machine:",
                 Command("state import FILE"),
@@ -255,7 +255,7 @@ def authority_warnings(recorded: RecordedState, now: datetime) -> Iterator[Advic
         days = kept.facts.days_left(now)
         if 0 <= days < EARLY:
             yield (
-                f"The authority {kept.name} and its certificates expire in {days} days. Replace it: "
+                f"The CA {kept.name} and its certificates expire in {days} days. Replace it: "
                 + Command("pki rotate-ca")
             )
 

@@ -20,7 +20,7 @@ def signer_refusals(recorded: RecordedState) -> Iterator[Refusal]:
     if len(set(keys)) < len(keys):
         yield Refusal(
             "tls.signer names the same CA for peers and for clients.",
-            "A program with a client certificate could join as a member and change all data.",
+            "Whoever has a client certificate could join as a member and change all data.",
             "Set tls.signer.peers to another CA.",
         )
 
@@ -32,7 +32,7 @@ def unusable(observed: SignerObservation) -> Iterator[Refusal]:
         yield Refusal(
             f"The signer {first.where} {first.what}.",
             " ".join(filter(None, why)),
-            "Set tls.signer to the certificate of an authority, with its key or a command, and run this again.",
+            "Set tls.signer to the certificate of a CA, with its key or a command, and run this again.",
         )
 
 
@@ -52,7 +52,7 @@ def signer_warnings(recorded: RecordedState) -> Iterator[Advice]:
         is_outside = any(each.is_outside for each in recorded.authorities if each.name in others)
         meanwhile = "No certificate can be issued" if is_outside else "The old one is used"
         yield (
-            f"tls.signer names another authority than the one that signs for this cluster. {meanwhile} "
+            f"tls.signer names another CA than the one that signs for this cluster. {meanwhile} "
             "until you replace it with: " + Command("pki rotate-ca")
         )
 
@@ -64,9 +64,9 @@ def no_other_signer(recorded: RecordedState) -> Refusal | None:
             return refusal
         if is_in_use(name, observed, recorded):
             return Refusal(
-                "tls.signer names the authority that is already in use.",
+                "tls.signer names the CA that is already in use.",
                 f"A rotation replaces {name} with another one.",
-                "Set tls.signer to the new authority, and run this again.",
+                "Set tls.signer to the new CA, and run this again.",
             )
     return None
 

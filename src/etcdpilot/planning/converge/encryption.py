@@ -218,8 +218,8 @@ def tls_migration_warnings(inputs: PlanningInput) -> Iterator[Advice]:
             "Clients need certificates, too. If they have none yet, answer no, and create them before you go "
             "on:\n      " + Command("pki client NAME --out DIR")
             if inputs.wanted.tls.issuer.issues_here
-            else "Clients need certificates of your authority, too."
+            else "Clients need certificates of your CA, too."
         )
     has_users = inputs.wanted.auth is not None and inputs.wanted.auth.enabled
     if not inputs.wanted.encrypted and not has_users:
-        yield "Without certificates, every program that can reach a port can read and write all data."
+        yield "Without certificates, every client that can reach a port can read and write all data."
