@@ -11,13 +11,13 @@ from pathlib import Path
 
 from etcdpilot.features.dashboard import history
 from etcdpilot.features.dashboard.changes import Happening
-from etcdpilot.features.dashboard.readings import MemberReading
+from etcdpilot.features.dashboard.readings import MeasuredValues
 
 
-def reading_at(at: float, member: str, chance: random.Random) -> MemberReading:
+def reading_at(at: float, member: str, chance: random.Random) -> MeasuredValues:
     load = 1.2 + math.sin(at / history.DAY * 2 * math.pi)
     size = 2e7 + 8 * (at % history.KEPT_SECONDS)
-    return MemberReading(
+    return MeasuredValues(
         at,
         member,
         fsync=0.001 * chance.lognormvariate(1, 0.4),

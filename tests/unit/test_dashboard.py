@@ -38,7 +38,7 @@ from etcdpilot.features.dashboard.layout import MENU
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.key import KeyView, key_document, key_view, versions_view
 from etcdpilot.features.dashboard.proposals import PlanForAction, digest
-from etcdpilot.features.dashboard.readings import MemberReading
+from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.features.dashboard.server import FILES, PAGES, Dashboard
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.advice import Command, Remedy
@@ -314,7 +314,7 @@ async def test_names_from_the_cluster_are_escaped_in_pages(
     row = MemberRow(bad, "1", "down", (), (), errors=(bad,))
     cluster.status = Status("prod", "1", 1, None, Quorum(1, 0), None, (row,), (bad,))
     now, word = time.time(), quote(bad)
-    cluster.writer.history.record(now, sight_of(cluster.status), [MemberReading(now, bad, size=1)])
+    cluster.writer.history.record(now, sight_of(cluster.status), [MeasuredValues(now, bad, size=1)])
     asked = (
         f"member?name={word}",
         f"keys?find={word}&prefix={word}",

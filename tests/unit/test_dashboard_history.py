@@ -23,7 +23,7 @@ from etcdpilot.features.dashboard.charts import path_of, time_ticks, value_ticks
 from etcdpilot.features.dashboard.history import DAY, MOST_BYTES, MOST_EVENTS, StoredHistory
 from etcdpilot.features.dashboard.pages.backup import grouped
 from etcdpilot.features.dashboard.periods import period_between
-from etcdpilot.features.dashboard.readings import MemberReading, p99
+from etcdpilot.features.dashboard.readings import MeasuredValues, p99
 from etcdpilot.features.dashboard.recording import HistoryWriter
 from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.model.state.membership import Quorum
@@ -93,7 +93,7 @@ def test_an_alarm_is_not_said_to_be_cleared_because_it_cannot_be_asked_for() -> 
 
 def test_events_and_readings_survive_a_restart_and_the_pause_is_named(path: Path) -> None:
     first = StoredHistory(path)
-    first.record(NOW, WELL, [MemberReading(NOW, "etcd-0", fsync=0.002)])
+    first.record(NOW, WELL, [MeasuredValues(NOW, "etcd-0", fsync=0.002)])
     first.record(NOW + 1, ONE_DOWN)
     second = StoredHistory(path)
     second.record(NOW + 601, WELL)
@@ -104,7 +104,7 @@ def test_events_and_readings_survive_a_restart_and_the_pause_is_named(path: Path
         "etcd-2 works again",
     ]
     assert second.readings(NOW, NOW + 5, 5, NOW + 601) == [
-        MemberReading(NOW, "etcd-0", fsync=0.002)
+        MeasuredValues(NOW, "etcd-0", fsync=0.002)
     ]
     assert path.stat().st_mode & 0o077 == 0 == path.parent.stat().st_mode & 0o077
 
@@ -121,7 +121,7 @@ def test_two_dashboards_record_each_event_and_reading_once(path: Path) -> None:
         (11, one, ONE_DOWN),
         (12, one, WELL),
     ):
-        history.record(NOW + at, sight, [MemberReading(NOW + at, "etcd-0", requests=10)])
+        history.record(NOW + at, sight, [MeasuredValues(NOW + at, "etcd-0", requests=10)])
     assert (
         story(one) == story(other) == ["The history begins", "etcd-2 is down", "etcd-2 works again"]
     )
@@ -147,13 +147,13 @@ def test_old_readings_are_thinned_out_without_losing_a_spike_and_go_after_30_day
 ) -> None:
     history = StoredHistory(path)
     values = [
-        MemberReading(NOW + 5 * x, "a", fsync=0.9 if x == 7 else 0.001, cpu=x % 2)
+        MeasuredValues(NOW + 5 * x, "a", fsync=0.9 if x == 7 else 0.001, cpu=x % 2)
         for x in range(360)
     ]
     history.record(NOW, WELL, values)
     for days, number in ((1, 15), (29, 1), (31, 0)):
         now = NOW + days * DAY
-        history.record(now, None, [MemberReading(now, "a")])
+        history.record(now, None, [MeasuredValues(now, "a")])
         found = history.readings(NOW, NOW + 1800, 5, now)
         assert len(found) == number
         assert not found or (found[0].fsync, found[0].cpu) == (0.9, 0.5)
@@ -178,7 +178,7 @@ def test_a_file_at_its_limit_loses_its_oldest_readings(
     monkeypatch.setattr(module, "MOST_BYTES", 100_000)
     history = StoredHistory(path)
     for at in range(NOW, NOW + 300, 5):
-        history.record(at, WELL, [MemberReading(at, f"etcd-{x}", *[0.5] * 10) for x in range(30)])
+        history.record(at, WELL, [MeasuredValues(at, f"etcd-{x}", *[0.5] * 10) for x in range(30)])
     times = {each.at for each in StoredHistory(path).readings(NOW, NOW + 300, 5, NOW)}
     assert path.stat().st_size <= 100_000 and history.trouble == ""
     assert NOW + 295 in times and NOW not in times and story(history) == ["The history begins"]
@@ -190,7 +190,7 @@ def test_a_damaged_file_is_renamed_and_the_history_begins_anew(
     path: Path, damage: str, first: str
 ) -> None:
     StoredHistory(path).record(
-        NOW, WELL, [MemberReading(NOW + 5 * x, "a", size=1) for x in range(900)]
+        NOW, WELL, [MeasuredValues(NOW + 5 * x, "a", size=1) for x in range(900)]
     )
     whole = path.read_bytes()
     if damage == "other tables":
@@ -203,7 +203,7 @@ def test_a_damaged_file_is_renamed_and_the_history_begins_anew(
         )
     damaged, history = path.read_bytes(), StoredHistory(path)
     assert first == "write" or story(history) == []
-    history.record(NOW + 10, ONE_DOWN, [MemberReading(NOW + 10, "a")])
+    history.record(NOW + 10, ONE_DOWN, [MeasuredValues(NOW + 10, "a")])
     (aside,) = path.parent.glob("*.damaged-*")
     assert aside.read_bytes() == damaged and history.trouble == ""
     events = story(StoredHistory(path))
@@ -222,12 +222,12 @@ def test_a_file_of_a_later_format_is_left_alone(path: Path) -> None:
 
 def test_while_the_disk_is_full_the_history_is_kept_in_memory_and_written_later(path: Path) -> None:
     history = StoredHistory(path)
-    history.record(NOW, WELL, [MemberReading(NOW, "a")])
+    history.record(NOW, WELL, [MeasuredValues(NOW, "a")])
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     handler = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
     resource.setrlimit(resource.RLIMIT_FSIZE, (0, limits[1]))
     try:
-        history.record(NOW + 5, ONE_DOWN, [MemberReading(NOW + 5, "a")])
+        history.record(NOW + 5, ONE_DOWN, [MeasuredValues(NOW + 5, "a")])
         meanwhile = story(history), history.trouble, history.readings(NOW, NOW + 9, 5, NOW)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
@@ -249,7 +249,7 @@ def test_a_directory_that_cannot_be_made_does_not_stop_the_dashboard(path: Path)
 def test_the_forecast_has_the_same_sizes_after_a_restart(path: Path) -> None:
     now = time.time()
     StoredHistory(path).record(
-        now, WELL, [MemberReading(now - x, "a", size=9e6 - x) for x in range(0, 3600, 5)]
+        now, WELL, [MeasuredValues(now - x, "a", size=9e6 - x) for x in range(0, 3600, 5)]
     )
     writer = HistoryWriter(StoredHistory(path))
     writer.read_sizes(now)
@@ -258,7 +258,7 @@ def test_the_forecast_has_the_same_sizes_after_a_restart(path: Path) -> None:
 
 def test_the_revision_of_a_time_is_never_one_that_was_seen_later(path: Path) -> None:
     history = StoredHistory(path)
-    history.record(NOW, WELL, [MemberReading(NOW + x, "a", revision=x) for x in range(4, 60, 5)])
+    history.record(NOW, WELL, [MeasuredValues(NOW + x, "a", revision=x) for x in range(4, 60, 5)])
     assert history.revision_before(NOW + 23) == (NOW + 20, 19)
     assert history.revision_before(NOW + 3) is None is history.revision_before(NOW + DAY)
 

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.features.dashboard.changes import ClusterSight, Happening, happened
-from etcdpilot.features.dashboard.readings import MemberReading
+from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError
@@ -39,7 +39,7 @@ MOST_BYTES = 32 * 2**20
 PAUSE_SECONDS = 60  # without a look, after which the pause is an event
 BUSY_SECONDS = 2.0
 
-VALUES = MemberReading._fields[2:]
+VALUES = MeasuredValues._fields[2:]
 # Rates are averaged. Of everything else the highest value is kept, so that no spike is lost.
 THINNED = ", ".join(
     f"{'avg' if name in ('requests', 'writes', 'cpu') else 'max'}({name})" for name in VALUES
@@ -83,7 +83,7 @@ class StoredHistory:
     # Writing
 
     def record(
-        self, at: float, sight: ClusterSight | None, readings: Sequence[MemberReading] = ()
+        self, at: float, sight: ClusterSight | None, readings: Sequence[MeasuredValues] = ()
     ) -> None:
         """`at`: when the look began that has brought `sight`."""
 
@@ -163,7 +163,7 @@ class StoredHistory:
 
     # Reading
 
-    def readings(self, begin: float, end: float, width: int, now: float) -> list[MemberReading]:
+    def readings(self, begin: float, end: float, width: int, now: float) -> list[MeasuredValues]:
         """One for each member and each `width` seconds, the oldest first."""
         step = step_for(begin, width, now)
         rows = self._read(
@@ -171,7 +171,7 @@ class StoredHistory:
             "WHERE step = :step AND at >= :begin AND at <= :end GROUP BY slot, member",
             {"width": max(width, step), "step": step, "begin": begin // step * step, "end": end},
         )
-        return sorted(map(MemberReading._make, rows), key=lambda each: each[:2])
+        return sorted(map(MeasuredValues._make, rows), key=lambda each: each[:2])
 
     def events(self, begin: float, end: float, most: int = MOST_EVENTS) -> list[Happening]:
         """The newest first."""
@@ -289,10 +289,10 @@ def storable(text: str) -> str:
     return text.encode(errors="replace").decode()
 
 
-def add_readings(db: sqlite3.Connection, readings: Sequence[MemberReading]) -> None:
+def add_readings(db: sqlite3.Connection, readings: Sequence[MeasuredValues]) -> None:
     """The coarser rows are computed anew, so a second dashboard counts nothing twice."""
     db.executemany(
-        f"INSERT OR IGNORE INTO readings VALUES ({STEP}, {', '.join('?' * len(MemberReading._fields))})",
+        f"INSERT OR IGNORE INTO readings VALUES ({STEP}, {', '.join('?' * len(MeasuredValues._fields))})",
         [(int(each.at // STEP * STEP), *each[1:]) for each in readings],
     )
     for step, _ in TIERS[1:]:

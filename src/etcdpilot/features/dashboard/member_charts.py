@@ -21,7 +21,7 @@ from etcdpilot.features.dashboard.pieces import local, notice, zone
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.changes import Happening
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.features.dashboard.readings import MemberReading
+    from etcdpilot.features.dashboard.readings import MeasuredValues
 
 COLOURS = 7  # in style.css
 MOST_TOLD = 4  # events at one point of a chart
@@ -44,7 +44,7 @@ class Recollection(NamedTuple):
     """What the history has of a period. `events`: the newest first."""
 
     period: ShownPeriod
-    readings: list[MemberReading]
+    readings: list[MeasuredValues]
     events: list[Happening]
     began_without_quorum: bool
 
@@ -52,7 +52,7 @@ class Recollection(NamedTuple):
 async def recollect(cluster: WatchedCluster, period: ShownPeriod, member: str = "") -> Recollection:
     history = cluster.writer.history
 
-    def read() -> tuple[list[MemberReading], bool]:
+    def read() -> tuple[list[MeasuredValues], bool]:
         readings = history.readings(period.begin, period.end - 1, period.width, period.now)
         return readings, history.had_no_quorum(period.begin)
 
@@ -86,7 +86,7 @@ def charts_view(
     cluster: WatchedCluster, found: Recollection, fields: Sequence[str] = tuple(MEASURES)
 ) -> Html:
     period = found.period
-    rows: dict[str, list[MemberReading | None]] = defaultdict(lambda: [None] * period.points)
+    rows: dict[str, list[MeasuredValues | None]] = defaultdict(lambda: [None] * period.points)
     for reading in found.readings:
         rows[reading.member][period.index(reading.at)] = reading
     colours = {name: colour_of(cluster, name, sorted(rows)) for name in sorted(rows)}

@@ -22,7 +22,7 @@ from etcdpilot.features.dashboard.pieces import (
     table,
     whole,
 )
-from etcdpilot.features.dashboard.readings import MemberReading
+from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.model.units import size
 
 if TYPE_CHECKING:
@@ -69,10 +69,10 @@ def member_link(name: str, cluster: WatchedCluster) -> Html:
     return tag("span", swatch(colour_of(cluster, name)), link, class_="member")
 
 
-def reading_of(row: MemberRow, cluster: WatchedCluster) -> MemberReading:
+def reading_of(row: MemberRow, cluster: WatchedCluster) -> MeasuredValues:
     """Of the last minute. Empty for a member that does not answer now."""
     found = cluster.writer.recent.get(row.name) if row.db_size is not None else None
-    return found or MemberReading(0, row.name)
+    return found or MeasuredValues(0, row.name)
 
 
 def role(row: MemberRow, cluster: WatchedCluster) -> Html:

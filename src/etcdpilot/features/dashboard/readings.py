@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.live.sampling import MemberSample, TopSample
 
 
-class MemberReading(NamedTuple):
+class MeasuredValues(NamedTuple):
     """One row of the history. Times in seconds, sizes in bytes, rates a second. None: unknown."""
 
     at: float  # since 1970
@@ -31,7 +31,7 @@ class MemberReading(NamedTuple):
     revision: float | None = None
 
 
-def readings_between(earlier: TopSample, now: TopSample) -> Iterator[MemberReading]:
+def readings_between(earlier: TopSample, now: TopSample) -> Iterator[MeasuredValues]:
     """Of the members that have answered."""
     for member in now.members:
         if isinstance(member.status, Known):
@@ -40,9 +40,9 @@ def readings_between(earlier: TopSample, now: TopSample) -> Iterator[MemberReadi
 
 def reading_of(
     member: MemberSample, revision: int, earlier: TopSample, now: TopSample
-) -> MemberReading:
+) -> MeasuredValues:
     view = member_view(member, earlier, now)
-    reading = MemberReading(
+    reading = MeasuredValues(
         now.at.timestamp(),
         member.name,
         read=view.read,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.features.dashboard.changes import ClusterSight, Happening, sight_of
 from etcdpilot.features.dashboard.history import DAY, STEP, StoredHistory
-from etcdpilot.features.dashboard.readings import MemberReading, readings_between
+from etcdpilot.features.dashboard.readings import MeasuredValues, readings_between
 from etcdpilot.model.knowledge import Known
 from etcdpilot.workflows.live.sampling import take_sample, timed_read
 
@@ -32,7 +32,7 @@ class HistoryWriter:
 
     history: StoredHistory = field(default_factory=StoredHistory)
     samples: deque[TopSample] = field(default_factory=lambda: deque(maxlen=RECENT))
-    recent: dict[str, MemberReading] = field(
+    recent: dict[str, MeasuredValues] = field(
         default_factory=dict
     )  # over the last minute, by member
     sizes: tuple[tuple[float, int], ...] = ()  # of the largest database
@@ -57,7 +57,7 @@ class HistoryWriter:
             self._later(lambda: self.history.record(at, sight))
 
     async def measure(self, connection: ClusterConnection | None) -> None:
-        readings: Sequence[MemberReading] = ()
+        readings: Sequence[MeasuredValues] = ()
         self.samples = self._without_old()
         if connection is None:
             self.recent = {}
