@@ -32,7 +32,15 @@ def set_data_path(user, document, names):
     document["hosts"]["paths"]["data"] = names[0]
 
 
+def restore_signer(user, document, names):
+    present = (user.site.state / f"authorities/{names[0]}.crt").read_bytes()
+    for path in user.site.file.parent.glob("vault*.crt"):
+        if path.read_bytes() == present:
+            document["tls"]["signer"] = {"cert": path.name, "command": ["sign", path.stem]}
+
+
 EDITS = {
+    r"Nothing can sign for (\S+)\.\n.*\n +Set tls.signer back": restore_signer,
     r"one after the other. Set paths.data back to (\S+), and run": set_data_path,
     r"Choose another host for (\S+), or leave it out of the cluster file": remove_members,
     r"take the other change back: .*tls\.mode to (\w+)": set_mode,

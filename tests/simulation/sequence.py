@@ -17,7 +17,7 @@ from tests.simulation.user import Failure, User
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
 ERROR = re.compile(r"^✗ (.*)", re.M)
-ACHIEVED = re.compile(r"✓ \[|^Imported: ", re.M)
+ACHIEVED = re.compile(r"✓ \[|^Imported: |^The state from ", re.M)
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
@@ -107,9 +107,7 @@ def filled_in(user, words):
     match words:
         case ("restore", "FILE", *rest):
             return ("restore", "latest", *rest)
-        case ("state", "take-over", *_) if (
-            user.site.variant.in_pods and user.site.variant.tls == "off"
-        ):
+        case ("state", "take-over", *_) if needs_recovery_key(user):
             return tuple(f"{user.site.home}/recovery.key" if x == "FILE" else x for x in words)
         case ("pki", "import", *rest):
             others = (word for word in rest if word not in ("--ca", "CA.crt", "FILE", "FILES…"))
@@ -119,6 +117,13 @@ def filled_in(user, words):
         (x for x in spare if x == user.chosen_hosts.get(words)), spare[0]
     )
     return tuple(host if word == "HOST" else word for word in words)
+
+
+def needs_recovery_key(user):
+    """Otherwise the user tries the ways without it. Pods have none without CAs, or with half a
+    state."""
+    is_half = any(user.counts[each, "killed"] for each in ("state import", "state take-over"))
+    return user.site.variant.in_pods and (is_half or user.site.variant.tls == "off")
 
 
 def settle(user, *, hosts_return=True):
