@@ -45,3 +45,10 @@ def test_the_ca_keys_leave_the_state_only_for_a_signer_that_has_them(begin):
     assert ca_keys(user) == [] and user.world.processes == processes
     must(user, "pki renew")
     must(user, "plan --exit-code")
+
+
+def test_no_member_leaves_while_nothing_can_sign_for_its_successor(begin):
+    user = begin(tls="signer")
+    set_signer(user, user.site.new_signer("other"))
+    said = must(user, f"member replace etcd-1 --host {HOSTS[5]}", 2)
+    assert "Nothing can sign" in said and "✓ [" not in said

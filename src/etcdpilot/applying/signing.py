@@ -18,6 +18,7 @@ from etcdpilot.model.spec.certificates import CertificateSpec, KeyKind
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import KEY_IS_OUTSIDE, Signer
 from etcdpilot.model.spec.users import ROOT
+from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.rendering.certificate_files import client_authority, peer_certificate
 from etcdpilot.state.directory import KeptPair, LockedState, StateFolder
 from etcdpilot.state.passphrases import ca_passphrase, is_sealed
@@ -53,7 +54,7 @@ def issuing(name: str, pair: KeptPair, wanted: ClusterSpec) -> Issue:
         f"Nothing can sign for {name}.",
         why="Its key is not in the state, and tls.signer has no command for this CA.",
         remedy=Remedy(
-            "Set tls.signer back in the cluster file. Or change to the CA that it asks for now:",
+            "Set tls.signer back in the cluster file. Or, if no other change is waiting, change to the new CA:",
             Command("pki rotate-ca"),
         ),
     )
@@ -132,6 +133,10 @@ def unlock(agreed: Plan, wanted: ClusterSpec, state: StateFolder) -> None:
     for signer in wanted.tls.issuer.signers:
         if signer.key and not kept and is_sealed(key := read(signer.key, is_key=True)):
             load_key(key.encode(), ca_passphrase(), source=signer.key)
+    rotates = any(isinstance(each.step, AdvanceCaRotation) for each in agreed.steps)
+    for name, pair in kept.items():
+        if pair.key == KEY_IS_OUTSIDE and not (rotates or state.rotation()):
+            issuing(name, pair, wanted)
     if wanted.tls.issuer.signers:
         try_outside_signers(wanted)
 
