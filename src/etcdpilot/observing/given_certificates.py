@@ -31,6 +31,7 @@ from etcdpilot.model.spec.given import (
     Signer,
     SignerObservation,
     secret_of,
+    source_name,
 )
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.rendering.certificate_files import client_authority, peer_authority
@@ -241,8 +242,8 @@ def authority_findings(given: GivenFiles, texts: Texts, now: datetime) -> Iterat
 
 def unreadable(path: str, why: str) -> Finding:
     what = "cannot be used"
-    if secret := secret_of(path):
-        where = f"{path.rpartition('/')[2]} in the Secret {secret}"
+    if secret_of(path):
+        where = source_name(path)
         remedy = (
             "Create a Certificate of cert-manager with this secretName, or correct tls.secrets."
         )

@@ -66,6 +66,12 @@ def secret_of(path: str) -> str:
     return parts[-2] if parts[-4:-3] == [SECRET_COPIES] else ""
 
 
+def source_name(path: str) -> str:
+    """For messages: a copy is named after its Secret."""
+    secret = secret_of(path)
+    return f"{path.rpartition('/')[2]} in the Secret {secret}" if secret else path
+
+
 def requested_files(*, one_pair: bool = False) -> GivenFiles:
     """The paths of imported certificates. `one_pair`: members use the same one for peers and
     clients."""

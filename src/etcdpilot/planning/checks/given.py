@@ -14,7 +14,7 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import InstalledFile, ProvidedFile
-from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles, GivenPair, secret_of
+from etcdpilot.model.spec.given import OPERATOR_PAIR, GivenFiles, GivenPair, secret_of, source_name
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.planning.checks.signers import signer_refusals, signer_warnings
 
@@ -34,7 +34,7 @@ def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     for finding in recorded.given.authorities:
         if finding.stops:
             yield Refusal(
-                f"The CA in {finding.where} {finding.what}.",
+                f"The CA in {source_name(finding.where)} {finding.what}.",
                 finding.why,
                 remedy_for_authority(given),
             )
@@ -91,7 +91,7 @@ def given_warnings(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[Adv
     yield from signer_warnings(recorded)
     for finding in recorded.given.authorities:
         if not finding.stops and finding.severity is not Severity.INFO:
-            yield f"The CA in {finding.where} {finding.what}. {finding.why}"
+            yield f"The CA in {source_name(finding.where)} {finding.what}. {finding.why}"
     for pair in recorded.given.pairs:
         for finding in pair.findings:
             if not finding.stops and finding.severity is not Severity.INFO:
@@ -208,11 +208,9 @@ def subject(pair: GivenPair, finding: Finding) -> str:
     whose = f"{pair.purpose.value} certificate of {pair.owner}"
     if pair.owner == OPERATOR_PAIR:
         whose = "client certificate of etcdpilot"
-    return (
-        f"the {whose}, {pair.path},"
-        if finding.where == pair.path
-        else f"the key of the {whose}, {finding.where},"
-    )
+    where = source_name(finding.where)
+    is_key = where != source_name(pair.path)
+    return f"the key of the {whose}, {where}," if is_key else f"the {whose}, {where},"
 
 
 def issue_again(pair: GivenPair) -> Advice:
