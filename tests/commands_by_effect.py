@@ -37,7 +37,16 @@ CHANGE_NO_RECORD = (
     # They change the cluster through another command, which has a row.
     *("dashboard", "monitor scrape", "operator run", "operator request", "operator approve"),
     # They write other files, or need no cluster.
-    *("state export", "state new-key", "init", "adopt", "lint", "monitor grafana", "monitor rules"),
+    *(
+        "state export",
+        "state new-key",
+        "state history",
+        "init",
+        "adopt",
+        "lint",
+        "monitor grafana",
+        "monitor rules",
+    ),
     *("pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"),
     *("discovery new", "discovery serve", "explain", "schema", "completion", "version"),
     "operator manifests",

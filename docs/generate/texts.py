@@ -32,7 +32,8 @@ VARIABLES = {
     "AZURE_STORAGE_CONNECTION_STRING": "Account and key for backups in `az://`. `AZURE_STORAGE_ACCOUNT` with "
     "`AZURE_STORAGE_KEY` or `AZURE_STORAGE_SAS_TOKEN` works too, and so do the variables of a service principal or a "
     "workload identity.",
-    "ETCDPILOT_DECRYPT_WITH": "Key files for encrypted backups, separated by colons. The same as `--decrypt-with`.",
+    "ETCDPILOT_ACTOR": "Whom the journal of a shared state names, in place of `USER@HOST`. For jobs of CI.",
+    "ETCDPILOT_DECRYPT_WITH": "Key files for a shared state and for encrypted backups, separated by colons.",
     "AWS_ACCESS_KEY_ID": "Credentials for backups in an object store, with `AWS_SECRET_ACCESS_KEY` and "
     "`AWS_SESSION_TOKEN`. `backup.credentials-file` overrides them.",
     "AWS_SECRET_ACCESS_KEY": "See `AWS_ACCESS_KEY_ID`.",

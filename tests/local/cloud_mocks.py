@@ -74,6 +74,10 @@ def tag_of(content: bytes) -> str:
     return f'"{hashlib.sha256(content).hexdigest()[:32]}"'
 
 
+def tags_of(content: bytes) -> dict[str, str]:
+    return {"ETag": tag_of(content), "x-goog-generation": str(int(tag_of(content)[1:13], 16))}
+
+
 class CloudHandler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -154,7 +158,7 @@ class CloudHandler(BaseHTTPRequestHandler):
         content = self.mock.files.get(name)
         if content is None:
             return error(404, "NoSuchKey")
-        headers = {"ETag": tag_of(content), "Last-Modified": MODIFIED}
+        headers = tags_of(content) | {"Last-Modified": MODIFIED}
         if self.mock.has_object_lock:
             headers["x-amz-version-id"] = "v1"
             if name in self.mock.locked:
@@ -168,7 +172,7 @@ class CloudHandler(BaseHTTPRequestHandler):
         ):
             needed = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Part requests"
             return error(400, "InvalidRequest", f"{needed} with Object Lock parameters")
-        done = (200, b"", {"ETag": tag_of(self.body)})
+        done = (200, b"", tags_of(self.body))
         if part := self.query.get("partNumber") or self.query.get("blockid"):
             mock.parts[name, part] = self.body
             return done
@@ -177,6 +181,10 @@ class CloudHandler(BaseHTTPRequestHandler):
                 return error(501, "NotImplemented", "A header implies what is not implemented")
             if mock.conditions == "obeyed" and name in mock.files:
                 return error(409 if mock.scheme == "az" else 412, "PreconditionFailed")
+        elif condition := headers["If-Match"] or headers["x-goog-if-generation-match"]:
+            present = tags_of(mock.files[name]).values() if name in mock.files else ()
+            if mock.conditions == "obeyed" and condition not in present:
+                return error(412, "PreconditionFailed")
         if refusal := self.retention(name):
             return refusal
         if self.query.get("comp") == "blocklist":

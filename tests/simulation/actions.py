@@ -6,8 +6,7 @@ import shlex
 
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import begun
-from tests.simulation import in_pods
+from tests.simulation import in_pods, sharing
 from tests.simulation.drawing import DAYS, FAULTS
 from tests.simulation.site import AUTH, NAMES
 from tests.simulation.variants import RELEASES
@@ -28,6 +27,9 @@ def prepare(user, action):
         return None
     if action.name == "encrypt":
         return encrypt(user, action.pick)
+    if action.name in sharing.EVENTS:
+        sharing.happen(user, action.name, action.pick)
+        return None
     if action.name.startswith("edit "):
         return edit(user, action.name.split()[1], action.pick) and "apply"
     arguments = arguments_of(user, action.name, action.pick)
@@ -45,6 +47,8 @@ def arguments_of(user, command, pick):
     name, option = one_of(members, pick)["name"], pick // 15  # the latter is 0 to 3
     is_external = site.variant.origin == "external"
     match command:
+        case _ if command in sharing.COMMANDS:
+            return sharing.arguments_of(user, command, pick)
         case "member add" if site.variant.in_pods:
             return new_name(user)
         case "member replace" if site.variant.in_pods:
@@ -280,7 +284,7 @@ def bring_back(user, machines):
 def is_past_the_last_look(user):
     """The only time at which a recovery may drop the writes of a host that returns: the restored
     data is in place, and it has recorded that the new members may have started."""
-    restore = begun(StateFolder(user.site.state))
+    restore = sharing.begun(StateFolder(user.site.state))
     if restore is None or restore.source.old_logs is not None:
         return False
     machines = user.world.machines.values()
@@ -292,6 +296,7 @@ def end_faults(user, *, hosts_return):
     """The user also does what etcdpilot cannot: renew given certificates, and start the members
     of an external cluster."""
     world, variant = user.world, user.site.variant
+    sharing.end_faults(user)
     if hosts_return:
         bring_back(user, [each for each in world.machines.values() if not each.is_on])
     if variant.tls == "given" and world.seconds > 300 * DAY:

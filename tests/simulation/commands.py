@@ -40,6 +40,8 @@ OF_EXTERNAL_CLUSTERS = (
     *(name for name in CHANGING if name.startswith("member")),
     *("defrag", "recover nospace", "backup save"),
 )
+# `sharing.py` draws them.
+WHEN_SHARED = ("state share", "state revert", "state remove")
 # These announce that they stop the cluster.
 STOPPING = ("down", "destroy", "restore", "recover quorum", "recover data", "pki rescue")
 
@@ -48,6 +50,7 @@ LOOKING = (
     *("status", "plan", "doctor", "health", "journal", "env", "member list", "pki status"),
     *("backup list", "upkeep status"),
 )
+LOOKING_WHEN_SHARED = ("state history",)
 
 PROTECTING = ("backup stream",)  # see protecting.py
 BEFORE_THE_FIRST_ACTION = ("adopt", "state new-key")

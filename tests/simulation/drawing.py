@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from tests.simulation import in_pods
 from tests.simulation.commands import CHANGING, LOOKING, OF_EXTERNAL_CLUSTERS
 from tests.simulation.second_machine import COPIES
+from tests.simulation.sharing import with_sharing
 from tests.simulation.variants import Variant, draw_variant, perhaps_in_pods, perhaps_with_signer
 
 # Each is followed by `apply`.
@@ -102,6 +103,7 @@ def draw(seed, *, only_pods=False, second=False):
         actions[:0] = before_adoption(random.Random(-seed - 1))
     if variant.origin != "external":
         actions = with_second_machine(actions, weights, random.Random(f"second {seed}"), second)
+    actions = with_sharing(actions, variant, seed, draw_command)
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
 
 

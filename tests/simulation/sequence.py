@@ -7,7 +7,7 @@ from functools import partial
 
 from tests.simulation import actions, advice, second_machine
 from tests.simulation.adopting import adopt_broken
-from tests.simulation.commands import CHANGING, LOOKING
+from tests.simulation.commands import CHANGING, LOOKING, WHEN_SHARED
 from tests.simulation.drawing import simpler
 from tests.simulation.editing import edit_as_advised
 from tests.simulation.endings import EXCLUSIONS, QUESTIONS
@@ -17,7 +17,7 @@ from tests.simulation.user import Failure, User
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
 ERROR = re.compile(r"^✗ (.*)", re.M)
-ACHIEVED = re.compile(r"✓ \[|^Imported: |^The state from ", re.M)
+ACHIEVED = re.compile(r"✓ \[|^The state (from|is in|has the) |^Imported: ", re.M)
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
@@ -98,7 +98,8 @@ def followable(user, result):
     return [
         words
         for words in complete
-        if advice.parse(words)[0] in (*CHANGING, *LOOKING) or advice.removed_by_etcdctl(words)
+        if advice.parse(words)[0] in (*CHANGING, *LOOKING, *WHEN_SHARED)
+        or advice.removed_by_etcdctl(words)
     ]
 
 

@@ -15,6 +15,7 @@ from tests.commands_by_output import (
     every_command,
 )
 from tests.simulation.actions import fault
+from tests.simulation.sharing import edit_keys
 
 COMMANDS = {name: x for name, x, _ in every_command() if not isinstance(x, click.Group)}
 WITH_JSON = (*SIMULATED, *LOCAL, *IN_KUBERNETES)
@@ -24,6 +25,8 @@ def prepare(user, step):
     match step:
         case "!run_timers":
             user.world.run_timers()
+        case "!name_store":
+            edit_keys(user, 0)
         case "!sign":
             user.site.sign_requests()
         case "!lose_state":

@@ -6,8 +6,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.restores import begun
-from tests.simulation import advice, company, folder, in_pods
+from tests.simulation import advice, company, folder, in_pods, sharing
 from tests.simulation.commands import LOOKING, STOPPING
 from tests.simulation.terminal import KILLED, Result
 from tests.simulation.variants import HOSTS
@@ -111,7 +110,7 @@ class User:
             return
         if "--accept-data-loss" in words:
             promises.begin_recovery({})
-        elif not begun(StateFolder(self.site.state)):
+        elif not sharing.begun(StateFolder(self.site.state)):
             promises.begin_recovery({} if name == "restore" else dict(self.data_of_members()))
 
     def is_expired(self):
@@ -128,8 +127,9 @@ class User:
                     yield machine, data
 
     def snapshot(self):
-        """With the state in a Secret, the local folder has only copies."""
-        copies = f"{self.site.state}/" if self.site.variant.in_pods else ()
+        """With the state in a Secret or a store, the local folder has only copies."""
+        is_elsewhere = self.site.variant.in_pods or sharing.is_shared(self.site)
+        copies = f"{self.site.state}/" if is_elsewhere else ()
         return {
             *(x for x in folder.fingerprint(self.site.home) if not x[0].startswith(copies)),
             ("the hosts or the cluster", self.world.changes),

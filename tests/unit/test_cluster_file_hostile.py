@@ -139,6 +139,16 @@ SAMPLE: dict[str, Any] = {
         "keep": {"last": "3", "hourly": "24", "daily": "7", "weekly": "4", "monthly": "12"},
         "on-members": {"directory": "/srv/snapshots", "schedule": "12h", "keep": "5"},
     },
+    "state": {
+        "store": "az://team/etcd",
+        "endpoint": "https://blobs.example.com",
+        "region": "eu-west-1",
+        "account": "team",
+        "credentials-file": "team.txt",
+        "ca-file": "team-ca.pem",
+        "encrypt-to": ["age1yhqwnp63tfc3nj6ruvnhe784jjm7yfp4k34dzcf6w5ncf9c7paqqaath5t"],
+        "signed-by": "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAICQ6MJWOBNnI21BMMCj5+m/X4deGA1ku92e+IB2BPAr4",
+    },
     "upkeep": {
         "automatic": ["certificates", "nospace"],
         "windows": ["Mon-Fri 01:00-05:00"],
@@ -489,7 +499,7 @@ def names_local_file(path: Path) -> bool:
             ("tls", "given", _)
             | ("tls", "signer", *_, "cert" | "key")
             | (*_, "ssh", "identity")
-            | ("backup", *_, "credentials-file" | "ca-file")
+            | ("backup" | "state", *_, "credentials-file" | "ca-file")
             | ("adopted", "ca-key-file")
             | ("hosts", "kubernetes", "kubeconfig")
             | ("consumers", _, "template")

@@ -43,6 +43,7 @@ from etcdpilot.state.last_backup import note_backup
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
+    from etcdpilot.backups.interface import SnapshotStore
 
 PATIENCE = 60.0
 SETTLED_SECONDS = 15.0  # etcd checks the releases of all members every five seconds
@@ -57,7 +58,7 @@ async def save_snapshot(step: SaveSnapshot, context: StepContext) -> AsyncIterat
         context.connection,
         name,
         context.wanted.name,
-        DirectoryStore(context.state.backups, Keyring.of(context.wanted, context.state)),
+        store_for_snapshot(context),
         context.clock,
         v2=v2_exporter(context.connection, context.wanted, context.hosts),
     )
@@ -68,6 +69,16 @@ async def save_snapshot(step: SaveSnapshot, context: StepContext) -> AsyncIterat
     )
     for warning in saved.warnings:
         yield warning
+
+
+def store_for_snapshot(context: StepContext) -> SnapshotStore:
+    """With a shared state, the local folder may end with a job of CI."""
+    backup, keyring = context.wanted.backup, Keyring.of(context.wanted, context.state)
+    if context.wanted.state is None or backup is None or not backup.store:
+        return DirectoryStore(context.state.backups, keyring)
+    from etcdpilot.backups.opening import open_store
+
+    return open_store(backup.store, dict(backup.options), keyring)
 
 
 async def require_no_alarm(context: StepContext) -> None:

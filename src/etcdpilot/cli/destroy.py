@@ -197,11 +197,15 @@ def kept_text(destroyed: Destroyed) -> Advice:
     what = (
         "data, certificates and backups" if destroyed.contained else "CA keys, journal and backups"
     )
+    if destroyed.way_back:
+        lines.append("  CA keys and journal: in the store of the state, as an earlier version")
+        what = "data and backups" if destroyed.contained else "backups"
     lines += [
         wrapped("  ", f"{what}: {destroyed.state}    (previously {destroyed.before})"),
         "To bring the cluster back, give this directory its previous name, and run:"
         if destroyed.contained
         else "To bring the cluster back, give its members' data and its state directory their previous names, and run:",
+        *destroyed.way_back,
         Command("apply"),
     ]
     for host in destroyed.still_installed:

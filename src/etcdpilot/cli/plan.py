@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 
 import click
@@ -12,16 +13,25 @@ from etcdpilot.console import documents, plans
 from etcdpilot.console.invocation import (
     DIFF,
     FILE,
-    OUTPUT,
+    OUTPUT_OR_MARKDOWN,
     Invocation,
     shared,
     wants_details,
 )
 from etcdpilot.console.options import ALLOW_REVERT, waived
+from etcdpilot.console.plan_markdown import errors_in_markdown, plan_markdown
+from etcdpilot.model.plans.plans import Plan
+
+
+def text_of(found: Plan, call: Invocation) -> str:
+    if call.wants_json:
+        return documents.dump(documents.plan_document(found))
+    shown = plan_markdown if call.wants_markdown else plans.plan_text
+    return shown(found, details=wants_details())
 
 
 @click.command()
-@shared(FILE, OUTPUT, DIFF)
+@shared(FILE, OUTPUT_OR_MARKDOWN, DIFF)
 @click.option("--exit-code", is_flag=True, help="Exit with 1 if there is something to do.")
 @click.option(
     "--out",
@@ -34,14 +44,13 @@ def plan(call: Invocation, exit_code: bool, out: str | None, revert: bool) -> No
     hosts."""
     from etcdpilot.workflows.plan_files import digests_of_files, make_plan, save_plan
 
-    chosen = call.select_cluster()
-    files = digests_of_files(chosen.file, chosen.wanted) if out is not None else {}
-    found = asyncio.run(make_plan(chosen, is_saved=out is not None, waived=waived(revert=revert)))
-    if out is not None:
-        save_plan(Path(out), found, files)
-    click.echo(
-        documents.dump(documents.plan_document(found))
-        if call.wants_json
-        else plans.plan_text(found, details=wants_details())
-    )
+    with errors_in_markdown() if call.wants_markdown else nullcontext():
+        chosen = call.select_cluster()
+        files = digests_of_files(chosen.file, chosen.wanted) if out is not None else {}
+        found = asyncio.run(
+            make_plan(chosen, is_saved=out is not None, waived=waived(revert=revert))
+        )
+        if out is not None:
+            save_plan(Path(out), found, files)
+    click.echo(text_of(found, call))
     sys.exit(3 if found.refusals else 1 if exit_code and not found.changes_nothing else 0)

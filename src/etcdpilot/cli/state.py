@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from etcdpilot.cli import state_sharing
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_store
 from etcdpilot.console.groups import RenamedOption, Verbs
@@ -28,10 +29,16 @@ PASSPHRASE = "ETCDPILOT_PASSPHRASE"
 
 @click.group(cls=Verbs)
 def state() -> None:
-    """Export the state directory encrypted, import it, or replace a lost machine on which etcdpilot
-    ran.
+    """Share the state with a team, export and import it, or replace a lost machine on which
+    etcdpilot ran.
 
     The state directory contains the CA keys, the certificate of etcdpilot and the cluster token."""
+
+
+state.add_command(state_sharing.share)
+state.add_command(state_sharing.history)
+state.add_command(state_sharing.revert)
+state.add_command(state_sharing.remove)
 
 
 @state.command(name="export")

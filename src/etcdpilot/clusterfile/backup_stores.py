@@ -25,7 +25,7 @@ Recipients = Annotated[
 Signers = Annotated[list[Annotated[str, AfterValidator(fields.signer)]], BeforeValidator(as_list)]
 
 
-class StoreSection(Section):
+class StoreAddressSection(Section):
     store: Store | None = optional(
         "file:///path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Default: beside the cluster "
         "file, in the state directory."
@@ -42,6 +42,9 @@ class StoreSection(Section):
     ca_file: LocalPath | None = optional(
         "CA certificate of the object store. Default: the CAs of the system."
     )
+
+
+class StoreSection(StoreAddressSection):
     secret: ObjectName | None = optional(
         "In Kubernetes: Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3, and perhaps AWS_SESSION_TOKEN "
         "and ca.crt."

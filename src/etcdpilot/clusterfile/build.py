@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupSpec
     from etcdpilot.model.spec.consumers import ConsumerSpec
     from etcdpilot.model.spec.pods import PodsSpec
+    from etcdpilot.model.spec.shared_state import SharedStateSpec
     from etcdpilot.model.spec.upkeep_policy import UpkeepPolicy
     from etcdpilot.model.spec.users import AuthSpec
 
@@ -82,7 +83,18 @@ def build(resolved: Document) -> ClusterSpec:
         auth=auth(resolved.get("auth")),
         unset_timers=tuple(resolved["unset_timers"]),
         pods=pods(resolved.get("pods")),
+        state=shared_state(resolved.get("state")),
     )
+
+
+def shared_state(section: Document | None) -> SharedStateSpec | None:
+    if section is None:
+        return None
+    from etcdpilot.model.spec.backups import StoreSpec
+    from etcdpilot.model.spec.shared_state import SharedStateSpec
+
+    place = StoreSpec(section["store"], tuple(section["options"].items()))
+    return SharedStateSpec(place, tuple(section["encrypt_to"]), section["signed_by"])
 
 
 def pods(section: Document | None) -> PodsSpec | None:

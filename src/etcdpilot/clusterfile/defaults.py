@@ -11,12 +11,13 @@ from typing import Any
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.auth import fill_auth
-from etcdpilot.clusterfile.backup_stores import StoreSection
+from etcdpilot.clusterfile.backup_stores import StoreAddressSection, StoreSection
 from etcdpilot.clusterfile.consumers import fill_consumers
 from etcdpilot.clusterfile.kubeadm import with_kubeadm_defaults
 from etcdpilot.clusterfile.logins import absolute_path as absolute_path
 from etcdpilot.clusterfile.logins import fill_ssh
 from etcdpilot.clusterfile.pod_members import use_pods
+from etcdpilot.clusterfile.shared_state import StateSection
 from etcdpilot.clusterfile.signers import fill_signer
 from etcdpilot.clusterfile.upkeep import fill_upkeep
 from etcdpilot.libs.identifiers import plain_hex
@@ -54,6 +55,8 @@ def fill(file: schema.ClusterFile, folder: str) -> Document:
             file.consumers or (), hosts.ssh, folder, with_users=file.auth is not None
         ),
     }
+    if file.state is not None:
+        document["state"] = fill_state(file.state, folder)
     if file.auth is not None:
         encrypted = tls["mode"] == "mutual"
         document["auth"] = fill_auth(file.auth, document["consumers"], folder, encrypted=encrypted)
@@ -118,10 +121,19 @@ def fill_backup(backup: schema.BackupSection, folder: str) -> Document:
     }
 
 
-def store_options(store: StoreSection, folder: str) -> dict[str, str]:
+def fill_state(state: StateSection, folder: str) -> Document:
+    return {
+        "store": state.store,
+        "options": store_options(state, folder),
+        "encrypt_to": state.encrypt_to,
+        "signed_by": state.signed_by or "",
+    }
+
+
+def store_options(store: StoreAddressSection, folder: str) -> dict[str, str]:
     files = {"credentials-file": store.credentials_file, "ca-file": store.ca_file}
     texts = {"endpoint": store.endpoint, "region": store.region, "account": store.account}
-    texts["secret"] = store.secret
+    texts["secret"] = store.secret if isinstance(store, StoreSection) else None
     paths = {name: absolute_path(folder, path) for name, path in files.items() if path}
     return {name: value for name, value in texts.items() if value} | paths
 

@@ -284,6 +284,16 @@ def set_backup(
     return _edited(text, new, wanted, file_name, folder)
 
 
+def set_state_signer(text: str, signer: str, *, file_name: str, folder: str) -> str:
+    """The file with this `signed-by` in the section `state`, which it has."""
+
+    def wanted(value: Any) -> None:
+        value["state"]["signed-by"] = signer
+
+    new = set_key(text, value_of(root_of(text), "state"), "signed-by", signer)
+    return _edited(text, new, wanted, file_name, folder)
+
+
 def set_schedule_on_members(text: str, schedule: str, *, file_name: str, folder: str) -> str:
     """The file with this schedule in the section `on-members`, which it has."""
 

@@ -99,7 +99,7 @@ def check_pods(file: schema.ClusterFile, document: Document, report: Report) -> 
 def keys_of_hosts(file: schema.ClusterFile) -> Iterator[Path]:
     """Those that the file has, although they describe machines."""
     sections = (
-        ((), file, ("bootstrap",)),
+        ((), file, ("bootstrap", "state")),
         (("hosts",), file.hosts, ("ssh", "paths", "service")),
         (("etcd",), file.etcd, ("source",)),
         (("tls",), file.tls, ("directory", "files", "loopback", "client_file", "client_name")),

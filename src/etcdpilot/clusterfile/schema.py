@@ -61,6 +61,7 @@ from etcdpilot.clusterfile.sections import (
 )
 from etcdpilot.clusterfile.sections import SshSection as SshSection
 from etcdpilot.clusterfile.sections import hyphened as hyphened
+from etcdpilot.clusterfile.shared_state import StateSection
 from etcdpilot.clusterfile.signers import SignerSection
 from etcdpilot.clusterfile.upkeep import UpkeepSection
 
@@ -472,6 +473,7 @@ class ClusterFile(Section):
         description="Three members survive one failure. Five members survive two. In pods, their number is "
         "enough: `members: 3` stands for etcd-0, etcd-1 and etcd-2.",
     )
+    state: StateSection | None = None
     backup: BackupSection | None = None
     upkeep: UpkeepSection | None = None
     adopted: AdoptedSection | None = None

@@ -42,6 +42,7 @@ class Invocation:
     wants_json: bool = False
     yes: bool = False
     events: bool = False
+    wants_markdown: bool = False
 
     @property
     def format(self) -> Format:
@@ -106,6 +107,7 @@ def with_invocation(command: Callback) -> Callback:
             output == "json",
             given.pop("yes", False),
             given.pop("events", False),
+            output == "markdown",
         )
         before[FOR_PROGRAM] = not call.prints_text
         return command(call, **given)
@@ -171,6 +173,13 @@ FORMATS = click.option(
     "-o", "--output", "own_output", type=click.Choice(["human", "json"]), help="Output format."
 )
 OUTPUT = unless_present("own_output", FORMATS)
+OUTPUT_OR_MARKDOWN = click.option(
+    "-o",
+    "--output",
+    "own_output",
+    type=click.Choice(["human", "json", "markdown"]),
+    help="Output format. Markdown suits a pull request.",
+)
 ENDPOINTS_ONLY = together(
     click.option(
         "--endpoints",

@@ -45,13 +45,7 @@ def plan_text(plan: Plan, *, details: bool = False) -> str:
     """
     lines = warning_lines(plan)
     if plan.changes_nothing:
-        unusable = plan.start.unusable
-        down = tuple(name for name, each in unusable.items() if each.is_gone)
-        why = f"{listed(down)} cannot be started" if down else described(unusable)
-        text = f"No step is possible now, because {clean(why)}." if unusable else ""
-        return "\n".join(
-            [*lines, text or f"Nothing to do: {plan.cluster} matches its cluster file."]
-        )
+        return "\n".join([*lines, nothing_text(plan)])
     steps = plural(len(plan.steps), "step") if plan.steps else "nothing can be changed yet"
     now = "now " if plan.start.states else ""
     frees = any(isinstance(each.step, FreeHosts) for each in plan.steps)
@@ -64,6 +58,14 @@ def plan_text(plan: Plan, *, details: bool = False) -> str:
     elif hidden := sum(change.what != "new" for change in plan.changes):
         lines.append(f"  To see what changes in {plural(hidden, 'file')}, add --diff.")
     return "\n".join([*lines, *refusals_lines(plan.refusals)])
+
+
+def nothing_text(plan: Plan) -> str:
+    if not (unusable := plan.start.unusable):
+        return f"Nothing to do: {plan.cluster} matches its cluster file."
+    down = tuple(name for name, each in unusable.items() if each.is_gone)
+    why = f"{listed(down)} cannot be started" if down else described(unusable)
+    return f"No step is possible now, because {clean(why)}."
 
 
 def refusals_lines(refusals: tuple[Refusal, ...]) -> Iterator[str]:

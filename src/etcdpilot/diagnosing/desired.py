@@ -63,6 +63,13 @@ def unfinished_restore(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
+def unusable_state(evidence: ClusterEvidence) -> Iterator[Finding]:
+    if evidence.desired and evidence.desired.state_problem:
+        what, why, remedy = evidence.desired.state_problem
+        why = f"{why} Changes are refused. This diagnosis relies on the last copy on this machine."
+        yield Finding("TOOL-006", Severity.WARNING, CLUSTER, what, why.strip(), remedy)
+
+
 def lost_data(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, what in evidence.desired.lost if evidence.desired else ():
         yield lost_data_finding(name, what, quorum_of(evidence))
@@ -223,6 +230,7 @@ def in_words(time: timedelta) -> str:
 
 BEFORE_THE_FIRST_START = (not_built, refused, weak_hardware)
 RULES = (
+    unusable_state,
     lost_data,
     refused,
     differs,

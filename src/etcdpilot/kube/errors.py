@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.store_errors import NoAnswer, WriteConflict
 
 
 class KubeFailed(HostFailed):
     """`host` is the URL of the API server."""
 
 
-class KubeUnreachable(KubeFailed):
+class KubeUnreachable(KubeFailed, NoAnswer):
     """No answer, or 5xx. A change may or may not have happened."""
 
 
@@ -29,7 +30,7 @@ class KubeNotFound(KubeFailed):
     """404: the object, its namespace or its kind."""
 
 
-class KubeConflict(KubeFailed):
+class KubeConflict(KubeFailed, WriteConflict):
     """409: it exists already, or a precondition does not hold."""
 
 

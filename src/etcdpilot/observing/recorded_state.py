@@ -26,10 +26,12 @@ from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.state.declaring import PairRecords
 from etcdpilot.state.directory import KeptPair, StateFolder
 from etcdpilot.state.passphrases import is_sealed
+from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import (
     CLIENT_CA,
     FORMER,
     ISSUED,
+    LAST_BACKUP,
     LAST_RUNS,
     NEW_OPERATOR,
     OPERATOR,
@@ -117,8 +119,9 @@ def operator(state: StateFolder) -> CertificateFacts | None:
 
 def newest_backup(state: StateFolder) -> datetime | None:
     """By the names of the manifests in the state directory. They are written after the snapshot was
-    checked, and again by a restore drill."""
-    times = []
+    checked, and again by a restore drill. With a state in a store, any machine may have it."""
+    noted = state.read(LAST_BACKUP) if (state.root / LAST_COPY_FILE).exists() else None
+    times = [noted.taken_at] if noted else []
     for path in state.backups.glob("*/*.json"):
         with suppress(ValueError):
             times.append(datetime.strptime(path.name[:16], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC))

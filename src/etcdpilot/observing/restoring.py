@@ -28,6 +28,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.users import AuthObservation, RoleSpec
 from etcdpilot.model.state.restoring import Programs, RestoreSource
 from etcdpilot.observing.users import grant_of
+from etcdpilot.state.restores import FETCHED
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,10 +186,15 @@ async def require_unchanged(source: RestoreSource) -> None:
     try:
         sha256 = (await asyncio.to_thread(read_trailer, path)).whole.hex()
     except OSError as error:
+        fetching = Remedy(
+            "If another machine has begun it, fetch the same backup here:",
+            Command("restore {}", source.name),
+        )
         raise Refused(
             f"The snapshot of the unfinished restore cannot be read: {source.path}.",
             why=f"{error.strerror}.",
             remedy=Remedy(
+                fetching if path.name == FETCHED and source.moment is None else "",
                 "Bring the file back, or start again with another snapshot:",
                 Command("restore FILE"),
             ),

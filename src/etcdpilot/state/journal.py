@@ -11,6 +11,7 @@ from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import JOURNAL
 
 UPKEEP = "upkeep"  # in `by`, for changes of the automatic maintenance
+ABOUT_STATE = "state"  # in `run`, for changes of a shared state that are no steps
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,16 +34,30 @@ class Journal:
         self.state, self.run, self.by = state, run, by
 
     def write(self, event: str, step: str, now: datetime, why: str = "") -> None:
-        entry = {
-            "at": now.isoformat(timespec="milliseconds"),
-            "run": self.run,
-            "by": self.by,
-            "event": event,
-            "step": step,
-        }
-        entry |= {"command": self.state.command} if event == "started" else {}
-        line = json.dumps({**entry, "why": why} if why else entry) + "\n"
-        self.state.append(JOURNAL, line.encode())
+        command = self.state.command if event == "started" else ""
+        line = line_of(now, self.run, self.by, event, step, command=command, why=why)
+        self.state.append(JOURNAL, line)
+
+
+def line_of(now: datetime, run: str, by: str, event: str, step: str, **more: str) -> bytes:
+    """Empty ones of the `more` fields are left out."""
+    at = now.isoformat(timespec="milliseconds")
+    entry = {"at": at, "run": run, "by": by, "event": event, "step": step}
+    return (json.dumps(entry | {name: each for name, each in more.items() if each}) + "\n").encode()
+
+
+def appended(journal: bytes | None, line: bytes) -> bytes:
+    """A write whose answer was lost is repeated. Each line has its own time."""
+    return journal if journal and journal.endswith(line) else (journal or b"") + line
+
+
+def shortened(journal: bytes, room: int) -> bytes:
+    """Its oldest lines make room. The last one stays: it tells whether a step was interrupted."""
+    if len(journal) <= room:
+        return journal
+    last = journal.rfind(b"\n", 0, -1)
+    end = journal.find(b"\n", len(journal) - max(room, 0) - 1)
+    return journal[(last if end < 0 else min(end, last)) + 1 :]
 
 
 def entries(state: StateFolder) -> Iterator[JournalEntry]:
@@ -52,7 +67,8 @@ def entries(state: StateFolder) -> Iterator[JournalEntry]:
 
 def unfinished_step(state: StateFolder) -> str:
     """The step that was begun last, unless it has ended."""
-    last = next(entries_in(reversed(lines_of(state))), None)
+    newest_first = entries_in(reversed(lines_of(state)))
+    last = next((each for each in newest_first if each.run != ABOUT_STATE), None)
     return last.step if last is not None and last.event == "started" else ""
 
 

@@ -1,4 +1,5 @@
 """A Lease of Kubernetes as the lock on a cluster, shared by all command lines and the operator.
+A shared state keeps one as a file in its store.
 
 Why no two holders exist at the same time:
 
@@ -19,25 +20,44 @@ import secrets
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any, Protocol
 
 from etcdpilot.files.writing import write_private
-from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeNotFound, KubeUnreachable
-from etcdpilot.kube.interface import LEASE, KubeObject
-from etcdpilot.model.errors import Busy, LockLost
+from etcdpilot.kube.errors import KubeNotFound
+from etcdpilot.model.errors import Busy, HostFailed, LockLost
+from etcdpilot.model.spec.pods import GROUP
 from etcdpilot.model.state.locks import LOOK_FIRST, QUESTION, STOPPED, Holder, Progress, printable
-from etcdpilot.state.named_object import NamedObject, annotation
+from etcdpilot.model.store_errors import NoAnswer, WriteConflict
 
 LIFE_SECONDS = 30
 FRESH_SECONDS = LIFE_SECONDS / 2
 RENEW_SECONDS = 2.0  # also how long another command needs to see that the holder is alive
 LOOK_SECONDS = 0.25
 ATTEMPTS = 5
-OWNER, STEP = annotation("owner"), annotation("step")
+OWNER, STEP = f"{GROUP}/owner", f"{GROUP}/step"
 NOTED = "lease"  # in the local folder
+
+LeaseObject = dict[str, Any]
+
+
+class LeasePlace(Protocol):
+    """Its writes raise WriteConflict unless the object is still `before`."""
+
+    @property
+    def keeper(self) -> str:
+        """Who has to answer, such as `Kubernetes`."""
+
+    def get(self) -> LeaseObject | None: ...
+
+    def put(
+        self, before: LeaseObject | None, content: LeaseObject, annotations: Mapping[str, str]
+    ) -> LeaseObject: ...
+
+    def delete(self, before: LeaseObject) -> None: ...
 
 
 class LeaseClock:
@@ -56,14 +76,13 @@ CLOCK = LeaseClock()
 class ClusterLease:
     """`tell` gets a line for the user if taking the Lease takes long."""
 
-    def __init__(self, place: NamedObject, tell: Callable[[str], None]) -> None:
-        assert place.kind == LEASE
+    def __init__(self, place: LeasePlace, tell: Callable[[str], None]) -> None:
         self.place, self._tell = place, tell
         self.identity = ""  # while it is held
         self.before: Holder | None = None  # who held it and had stopped
         self.progress: Progress | None = None
         self._owner = ""
-        self._ours: KubeObject = {}
+        self._ours: LeaseObject = {}
         self._renewed = (0.0, 0.0)  # by CLOCK, and by the wall's
         self._lost: LockLost | None = None
         self._writing = threading.Lock()
@@ -93,7 +112,7 @@ class ClusterLease:
         finally:
             ending.set()
             renewing.join()
-            with suppress(KubeFailed):  # it expires, or the next command here takes it at once
+            with suppress(HostFailed):  # it expires, or the next command here takes it at once
                 self._release()
                 is_gone = True
             if is_gone:
@@ -107,13 +126,13 @@ class ClusterLease:
             try:
                 if self._renew() and self.is_fresh:
                     return
-            except KubeUnreachable as error:
+            except NoAnswer as error:
                 why = f"{error.what} {error.why}".strip()
                 CLOCK.sleep(1.0)
         raise LockLost(
             "This command could not confirm its lock on the cluster and has stopped. Nothing was changed after that.",
             why=why,
-            remedy="When Kubernetes answers, run the same command again: it continues from the current state.",
+            remedy=f"When {self.place.keeper} answers, run the same command again: it continues from the current state.",
         )
 
     @property
@@ -136,7 +155,7 @@ class ClusterLease:
                 return self.confirm()
             if found is not None and identity_in(found) not in ("", *dead):
                 found = self._when_expired(found)
-            with suppress(KubeConflict, *(() if found is None else (KubeNotFound,))):
+            with suppress(WriteConflict, *(() if found is None else (KubeNotFound,))):
                 self._write(found)
                 self.before = holder_in(found) if found and identity_in(found) else None
                 return None
@@ -146,7 +165,7 @@ class ClusterLease:
             remedy="Run this again.",
         )
 
-    def _when_expired(self, found: KubeObject) -> KubeObject | None:
+    def _when_expired(self, found: LeaseObject) -> LeaseObject | None:
         """The same object, or None if it was released. Raises Busy at the first sign of life."""
         since, is_told = CLOCK.seconds(), False
         while (waited := CLOCK.seconds() - since) < LIFE_SECONDS:
@@ -178,7 +197,7 @@ class ClusterLease:
         while not ending.wait(RENEW_SECONDS):
             try:
                 self._renew()
-            except KubeFailed:
+            except HostFailed:
                 continue  # `confirm` reports it before the next change
             except LockLost:
                 return
@@ -188,7 +207,7 @@ class ClusterLease:
         with self._writing:
             if self._lost is not None:
                 raise self._lost
-            with suppress(KubeConflict, KubeNotFound):
+            with suppress(WriteConflict, KubeNotFound):
                 self._write(self._ours)
                 return True
             found = self.place.get()
@@ -198,13 +217,13 @@ class ClusterLease:
             self._ours = found
             return False
 
-    def _taken(self, found: KubeObject | None) -> LockLost:
+    def _taken(self, found: LeaseObject | None) -> LockLost:
         why = f"Somebody has deleted {self.place}, or another etcdpilot took over and finished."
         if found is not None and identity_in(found):
             why = f"Another etcdpilot has taken over: {holder_in(found).owner}."
         return LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
 
-    def _write(self, before: KubeObject | None) -> None:
+    def _write(self, before: LeaseObject | None) -> None:
         sent, now = (CLOCK.seconds(), time.time()), f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
         is_ours = before is not None and identity_in(before) == self.identity
         spec = {
@@ -219,7 +238,7 @@ class ClusterLease:
 
     def _release(self) -> None:
         """It is left alone if another command has it."""
-        with suppress(KubeConflict):
+        with suppress(WriteConflict):
             self.place.delete(self._ours)
             return
         found = self.place.get()
@@ -233,11 +252,11 @@ def local_name(folder: Path) -> str:
     return f"{socket.gethostname()}/{status.st_dev:x}.{status.st_ino:x}/"
 
 
-def identity_in(lease: KubeObject) -> str:
+def identity_in(lease: LeaseObject) -> str:
     return lease.get("spec", {}).get("holderIdentity") or ""
 
 
-def holder_in(lease: KubeObject) -> Holder:
+def holder_in(lease: LeaseObject) -> Holder:
     notes, silent = lease["metadata"].get("annotations") or {}, 0.0
     with suppress(KeyError, TypeError, ValueError):
         renewed = datetime.fromisoformat(lease["spec"]["renewTime"])

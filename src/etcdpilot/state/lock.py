@@ -16,20 +16,23 @@ from etcdpilot.state.directory import LockedState, StateFolder
 def locked(state: StateFolder, doing: str, now: datetime) -> Iterator[LockedState]:
     """Hold the lock while the block runs, and yield the only object that can write records. Raises
     Busy if another process holds it."""
-    holder = {
-        "pid": os.getpid(),
-        "user": user(),
-        "host": socket.gethostname(),
-        "since": now.isoformat(timespec="seconds"),
-        "doing": doing,
-    }
-    with state.store.locked(holder, now):
+    with state.store.locked(this_process(doing, now), now):
         held = LockedState(state, doing)
         try:
             held.finish_operator()
             yield held
         finally:
             held.release()
+
+
+def this_process(doing: str, now: datetime) -> dict[str, object]:
+    return {
+        "pid": os.getpid(),
+        "user": user(),
+        "host": socket.gethostname(),
+        "since": now.isoformat(timespec="seconds"),
+        "doing": doing,
+    }
 
 
 def owner_line(doing: str, now: datetime) -> str:

@@ -36,6 +36,10 @@ class NamedObject:
     def __str__(self) -> str:
         return f"the {self.kind.name} {self.namespace}/{self.name}"
 
+    @property
+    def keeper(self) -> str:
+        return "Kubernetes"
+
     def copying_to(self, name: str) -> Command:
         renamed = json.dumps({"metadata": {"name": name}})
         showing = self.kubectl.plus("patch {} {}", self.kind.name.lower(), self.name)

@@ -6,6 +6,8 @@ from pathlib import Path
 
 from etcdpilot.model.advice import Command
 
+LAST_COPY_FILE = "shared-state.age"  # in the local folder of a state that is in a store
+
 
 class RecordPlaces:
     """Each record is a file below `root`. A store that keeps them elsewhere has a subclass."""
@@ -33,3 +35,7 @@ class RecordPlaces:
     def file(self, name: str) -> Path:
         """A file with the present content of the record. It is missing if the record is."""
         return self.root / name
+
+    def author(self, user: str) -> str:
+        """Who the journal names for what `user` does on this machine."""
+        return user

@@ -216,4 +216,7 @@ SIZES = Note[tuple[tuple[float, int], ...]](
 RECORDING = Note("recording.json", Recording, Recording(), if_damaged=None)
 SCHEDULES = Note("schedules.json", NotedSchedules, NotedSchedules(), if_damaged=None)
 
+# A shared state keeps them when it goes back to an earlier version. Hosts compare them with theirs.
+NEVER_REVERTED = (JOURNAL, CONTROLLER)
+NOTES = tuple(each for each in globals().values() if isinstance(each, Note))
 EXPORTED = tuple(each for each in globals().values() if isinstance(each, Record | Family))

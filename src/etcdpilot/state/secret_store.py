@@ -20,17 +20,17 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from etcdpilot.files.permissions import make_directory
-from etcdpilot.files.writing import write_private
 from etcdpilot.kube.errors import KubeConflict, KubeNotFound, KubeUnreachable
 from etcdpilot.kube.interface import KubeObject
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, LockLost
 from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder
 from etcdpilot.state import lease
+from etcdpilot.state.journal import appended, shortened
 from etcdpilot.state.lease import ClusterLease
 from etcdpilot.state.named_object import NamedObject, annotation
 from etcdpilot.state.places import RecordPlaces
+from etcdpilot.state.record_copies import RecordCopies
 from etcdpilot.state.records import JOURNAL
 from etcdpilot.state.store import RecordDirectory, owner_of
 
@@ -55,6 +55,7 @@ class RecordSecret:
     ) -> None:
         self.secret, self.lease, self.copied = secret, lock, copied
         self.folder = RecordDirectory(root)
+        self._copies = RecordCopies(self.folder, copied)
         self.places: RecordPlaces = SecretPlaces(self)
         self._found: KubeObject | None = None
         self._contents: Contents = {}
@@ -72,6 +73,9 @@ class RecordSecret:
 
     def holder(self) -> Holder | None:
         return self.lease.holder()
+
+    def problem(self) -> None:
+        """There is no copy: a read fails if Kubernetes does."""
 
     def forget(self) -> None:
         """The next read asks Kubernetes."""
@@ -91,11 +95,7 @@ class RecordSecret:
         self._change(name, lambda _: content, is_note=False)
 
     def append(self, name: str, line: bytes) -> None:
-        def longer(before: bytes | None) -> bytes:
-            """A write whose answer was lost is repeated. Each line has its own time."""
-            return before if before and before.endswith(line) else (before or b"") + line
-
-        self._change(name, longer, is_note=False)
+        self._change(name, lambda before: appended(before, line), is_note=False)
 
     def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
         self._change(name, change, is_note=True)
@@ -116,7 +116,7 @@ class RecordSecret:
 
     def copy_of(self, name: str) -> Path:
         """From now on, the copy follows the record whenever a command here reads the Secret."""
-        self._copy(name, self.read(name))
+        self._copies.write(name, self.read(name))
         return self.folder.root / name
 
     def _present(self) -> Contents:
@@ -143,21 +143,8 @@ class RecordSecret:
         before, self._contents = self._contents, contents
         self._found, self._read_at = found, lease.CLOCK.seconds()
         for name in {*before, *contents}:
-            if before.get(name) != contents.get(name) and self._has_copy(name):
-                self._copy(name, contents.get(name))
-
-    def _has_copy(self, name: str) -> bool:
-        is_inside = all(part not in ("", ".", "..") for part in name.split("/"))
-        return is_inside and (name.startswith(self.copied) or (self.folder.root / name).is_file())
-
-    def _copy(self, name: str, content: bytes | None) -> None:
-        path = self.folder.root / name
-        if content is None:
-            path.unlink(missing_ok=True)
-        elif self.folder.read(name) != content:
-            self.folder.make()
-            make_directory(path.parent)
-            write_private(path, content)
+            if before.get(name) != contents.get(name) and self._copies.has(name):
+                self._copies.write(name, contents.get(name))
 
     def _fence(self) -> None:
         """Nothing is created for a change that the user may yet decline: only one of two holders
@@ -309,11 +296,6 @@ def size_of(contents: Contents) -> int:
 
 
 def with_short_journal(contents: Contents, limit: int) -> Contents:
-    """Its oldest lines make room. The last one stays: it tells whether a step was interrupted."""
     journal = contents.get(JOURNAL.name, b"")
     room = min(LARGEST_JOURNAL, limit - size_of(contents) + len(journal))
-    if len(journal) <= room:
-        return contents
-    last = journal.rfind(b"\n", 0, -1)
-    end = journal.find(b"\n", len(journal) - max(room, 0) - 1)
-    return {**contents, JOURNAL.name: journal[(last if end < 0 else min(end, last)) + 1 :]}
+    return {**contents, JOURNAL.name: shortened(journal, room)} if journal else contents

@@ -21,7 +21,7 @@ from etcdpilot.files.permissions import (
     require_trusted,
 )
 from etcdpilot.files.writing import write_private
-from etcdpilot.model.errors import Busy, SpecError
+from etcdpilot.model.errors import Busy, EtcdpilotError, SpecError
 from etcdpilot.model.state.locks import QUESTION, Holder
 from etcdpilot.state.places import RecordPlaces
 
@@ -50,6 +50,9 @@ class RecordStore(Protocol):
     def holder(self) -> Holder | None:
         """Who seems to hold the lock, if that can be another machine. Only for reports."""
 
+    def problem(self) -> EtcdpilotError | None:
+        """Why `read` answers from a copy that may be outdated. The lock is then refused."""
+
     def write(self, name: str, content: bytes | None) -> None:
         """Only called with the lock. None deletes the record. A store whose lock can expire must
         make this conditional on the version that it found when it took the lock."""
@@ -67,6 +70,11 @@ ELSEWHERE: dict[Path, RecordStore] = {}
 def keep_elsewhere(root: Path, store: RecordStore) -> None:
     """For the rest of this process, the records that belong to `root` are in `store`."""
     ELSEWHERE[root.resolve()] = store
+
+
+def keep_here(root: Path) -> None:
+    if ELSEWHERE:
+        ELSEWHERE.pop(root.resolve(), None)
 
 
 def store_at(root: Path) -> RecordStore:
@@ -95,6 +103,9 @@ class RecordDirectory:
 
     def holder(self) -> None:
         """The records of runs tell what happens on this machine."""
+
+    def problem(self) -> EtcdpilotError | None:
+        return None
 
     def write(self, name: str, content: bytes | None) -> None:
         path = self.root / name

@@ -168,7 +168,7 @@ def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClien
             make_missing(authority_names(wanted), wanted, held, clock.now())
         issued = clients.issue_client(wanted, held, options, clock.now())
         words = f"issue a client certificate {options.name} for {issued.common_name}, {issued.fingerprint}"
-        Journal(held, run="client", by=user()).write("done", words, clock.now())
+        Journal(held, run="client", by=held.places.author(user())).write("done", words, clock.now())
     return issued
 
 

@@ -30,7 +30,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, KEPT_DATA, OPERATIONS, SCHEDULES, KeptData
 from etcdpilot.state.schedules import is_installed, timer_name, upkeep_timer
-from etcdpilot.state.store import RecordDirectory
+from etcdpilot.state.store import RecordDirectory, keep_here
 from etcdpilot.state.upkeep import only_run
 from etcdpilot.workflows import looking
 from etcdpilot.workflows.execute import Agreement, Change, Dialog, Goal, execute
@@ -64,7 +64,9 @@ class Destroyed:
     timers: tuple[tuple[str, str], ...] = ()  # left on this machine: unit, and its command
     cron_line: str = ""
     secret: str = ""  # that has the records now, if they were in one
-    way_back: tuple[Command, ...] = ()  # what gives that Secret and the volumes their places again
+    way_back: tuple[
+        Command, ...
+    ] = ()  # what gives a shared state and the volumes their places again
 
 
 @dataclass
@@ -145,10 +147,11 @@ async def destroy(
     )
     outcome = await execute(path, root, change, dialog)
     require_all_reached(destruction.not_reached, only_host)
-    if StateFolder(root).places.is_shared:
+    if outcome.wanted.pods is not None:
         return leave_namespace(outcome.wanted, root, known) if known or outcome.steps else None
     kept = StateFolder(root).read(KEPT_DATA) if root.exists() else ()
     name, place = outcome.wanted.name, None
+    way_back = leave_store(root) if StateFolder(root).places.is_shared and known else ()
     if not existed and not StateFolder(root).authorities():  # only the records of this run
         shutil.rmtree(root, ignore_errors=True)
     if not known and not outcome.steps:
@@ -158,9 +161,24 @@ async def destroy(
     contained, still_installed = destruction.contained, destruction.still_installed
     snapshots = "" if contained else on_members(outcome.wanted).directory
     timers = timers_of(name)
-    return Destroyed(
+    destroyed = Destroyed(
         name, known, root, place, contained, kept, still_installed, snapshots, timers, cron_line
     )
+    return replace(destroyed, way_back=way_back)
+
+
+def leave_store(root: Path) -> tuple[Command, ...]:
+    """Empty the shared state. Returns what brings its last version back, which stays in the store.
+    From now on, `root` is a folder like any other."""
+    from etcdpilot.state.shared_store import RecordVault
+
+    state = StateFolder(root)
+    assert isinstance(state.store, RecordVault)
+    with locked(state, "destroy", SystemClock().now()) as held:
+        forget_destruction(held)
+        number = state.store.retire()
+    keep_here(root)
+    return (Command("state revert {}", number),)
 
 
 def timers_of(cluster: str) -> tuple[tuple[str, str], ...]:

@@ -358,7 +358,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     unfinished = unfinished_step(context.state)
     run = next(runs(context.state.root, 1), None)
     is_changing = (run is not None and run.running) or context.state.store.holder() is not None
-    restore = begun(context.state)
+    restore, problem = begun(context.state), context.state.store.problem()
     binding = list(binding_operations(context.state, inputs.observed.membership))
     destroying = [each for each in binding if each.kind is OperationKind.DESTROY]
     moving_in = [each for each in binding if each.kind is OperationKind.MOVE_IN]
@@ -380,6 +380,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         needs_directory=has_own_directory(context.wanted),
         interrupted="" if is_changing else unfinished,
         is_changing=is_changing,
+        state_problem=(problem.what, problem.why, problem.advice) if problem else None,
         gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
     )
 

@@ -20,12 +20,13 @@ class ClusterHistory:
     @property
     def steps(self) -> list[tuple[JournalEntry, JournalEntry | None]]:
         """The first and the last entry of each. One without an end was interrupted, or still
-        runs."""
+        runs. One without a beginning stands alone."""
         ends: dict[tuple[str, str], list[JournalEntry]] = {}
         steps: list[tuple[JournalEntry, JournalEntry | None]] = []
+        begun = {(each.run, each.step) for each in self.entries if each.event == "started"}
         for entry in reversed(self.entries):
             later = ends.setdefault((entry.run, entry.step), [])
-            if entry.event in ("done", "failed"):
+            if entry.event in ("done", "failed") and (entry.run, entry.step) in begun:
                 later.append(entry)
             elif entry.event == "started":
                 steps.append((entry, later.pop() if later else None))

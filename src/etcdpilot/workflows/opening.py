@@ -269,7 +269,7 @@ def journal_of(context: LockedContext) -> Journal:
     from etcdpilot.state.journal import UPKEEP, Journal
     from etcdpilot.state.lock import user
 
-    by = UPKEEP if context.automatic else user()
+    by = context.state.places.author(UPKEEP if context.automatic else user())
     return Journal(context.state, run=secrets.token_hex(4), by=by)
 
 

@@ -89,6 +89,8 @@ async def make_plan(
 ) -> Plan:
     """Plan without the lock. A saved plan of a new cluster relies on its token, so that is
     recorded. The plan cannot carry it: a discovery token is a secret."""
+    if problem := StateFolder(chosen.state).store.problem():
+        raise problem
     async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
         context.waived = waived
         change = Change("apply", plan=operations.plan)

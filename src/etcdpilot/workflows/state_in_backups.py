@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.backups.interface import NAME, NotThere, SnapshotStore, StoredFile
 from etcdpilot.model.errors import Busy, EtcdpilotError
+from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
@@ -38,6 +39,8 @@ async def keep_state_copy(
             copy = seal_state(state, public)
     except Busy:
         return "the state directory was not copied, because another command is changing it"
+    except StateUnavailable:
+        return "the state was not copied, because its store cannot be used"
     await store.replace(manifest.state_name, copy)
     return ""
 

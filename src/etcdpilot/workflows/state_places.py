@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import IDENTITY
-from etcdpilot.state.store import keep_elsewhere, store_at
+from etcdpilot.state.store import keep_elsewhere, keep_here, store_at
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
@@ -21,7 +23,30 @@ def state_of(wanted: ClusterSpec, root: Path) -> StateFolder:
     """From now on, `root` stands for this state in the whole process. Asks nobody yet."""
     if wanted.abilities.lock is LockPlace.LEASE:
         keep_in_secret(wanted, root.absolute())
+    elif wanted.state is not None:
+        from etcdpilot.workflows.shared_places import keep_in_store
+
+        keep_in_store(wanted, root)
+    else:
+        require_never_shared(wanted, root)
+        keep_here(root)
     return StateFolder(root)
+
+
+def require_never_shared(wanted: ClusterSpec, root: Path) -> None:
+    """The folder has only some copies of records then."""
+    copy = root / LAST_COPY_FILE
+    if os.path.exists(copy):  # noqa: PTH110  # pathlib raises if the folder is closed
+        raise SpecError(
+            f"The state of {wanted.name} is in a store, but the cluster file has no section `state`.",
+            why=f"{copy} is the last copy of it.",
+            remedy=Remedy(
+                "If the repository has a newer cluster file, pull it.",
+                f"To stop sharing, first run {mention('state export FILE')} with that section. Then, without it:",
+                Command.shell("mv {} {}", copy, f"{copy}.old"),
+                Command("state import FILE"),
+            ),
+        )
 
 
 def keep_in_secret(wanted: ClusterSpec, root: Path) -> None:

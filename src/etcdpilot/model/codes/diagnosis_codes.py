@@ -481,6 +481,14 @@ DIAGNOSES: dict[str, Explanation] = {
         "A change from here could take that one back, so it is refused. Members may only seem to be down.",
         "The message shows the edit that the cluster file needs, and the machine that has the newer state.",
     ),
+    "TOOL-006": Explanation(
+        "The shared state cannot be used",
+        "The store in `state.store` does not answer, or its state is missing, damaged, not signed or rolled back.",
+        "No command can change the cluster, and certificates are not renewed.",
+        "Do what the finding says. "
+        + Command("state revert")
+        + " repairs a state that is damaged or was rolled back.",
+    ),
     **CONSUMER_CODES,
     **START_CODES,
     **POD_CODES,

@@ -246,6 +246,7 @@ class DesiredState:
     restoring: str = ""  # the command that has stopped the old cluster, and is not finished
     auth: AuthDifferences | None = None
     gateway_users: tuple[str, ...] = ()  # consumers that need the HTTP gateway
+    state_problem: tuple[str, str, Advice] | None = None  # of a shared state: what, why, remedy
     outdated: Outdatedness | None = None  # the state or the cluster file of this machine
 
 

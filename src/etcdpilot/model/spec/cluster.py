@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.backups import BackupSpec
     from etcdpilot.model.spec.consumers import ConsumerSpec
     from etcdpilot.model.spec.pods import PodsSpec
+    from etcdpilot.model.spec.shared_state import SharedStateSpec
     from etcdpilot.model.spec.upkeep_policy import UpkeepPolicy
     from etcdpilot.model.spec.users import AuthSpec
 
@@ -398,6 +399,7 @@ class ClusterSpec:
     auth: AuthSpec | None = None  # None: users and roles stay as they are
     unset_timers: tuple[str, ...] = ()  # options that only `timers: loopback` gives a value
     pods: PodsSpec | None = None  # only of kind `kubernetes`
+    state: SharedStateSpec | None = None  # None: it is in the state directory, or in a Secret
     file: FileText | None = field(default=None, compare=False, repr=False)
 
     def __post_init__(self) -> None:

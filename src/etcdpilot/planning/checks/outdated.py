@@ -33,10 +33,11 @@ def outdated_state(
         why += f" They differ in {listed(named)}."
     elif not differing:
         why += " That change is not finished."
+    is_shared = wanted.state is not None and bool(wanted.state.signed_by)
     return Outdatedness(
-        f"The state of {wanted.name} on this machine is outdated.",
+        f"The state of {wanted.name} {'in the store' if is_shared else 'on this machine'} is outdated.",
         why,
-        way_to_newer_state(wanted, newest),
+        way_to_newer_version(newest) if is_shared else way_to_newer_state(wanted, newest),
         misleads=list(differing) != [OTHERS],
     )
 
@@ -63,6 +64,18 @@ def way_to_newer_state(wanted: ClusterSpec, newest: Generation) -> Remedy:
         Command("state import FILE"),
         from_backup if wanted.backup and wanted.backup.recovery_key else "",
         "If the newer state is lost for good, take over with what this machine has:",
+        THIS_COPY,
+    )
+
+
+def way_to_newer_version(newest: Generation) -> Remedy:
+    return Remedy(
+        f"If the store was rolled back, run this on {newest.made.host}, which has the newer state:",
+        Command("state revert"),
+        "If somebody has gone back to an earlier version, find the newer one, and put it back:",
+        Command("state history"),
+        Command("state revert VERSION"),
+        "To go on with the state that is in the store:",
         THIS_COPY,
     )
 

@@ -65,7 +65,10 @@ TABLE: dict[str, tuple[Admission, ...]] = {
 # fmt: on
 
 # They write records, but change no member, and an import may be the way out of a damaged record.
-ALWAYS_ALLOWED = ("pki client", "pki request", "pki import", "state import", "state take-over")
+ALWAYS_ALLOWED = (
+    *("pki client", "pki request", "pki import", "state import", "state take-over"),
+    *("state share", "state revert", "state remove"),
+)
 TABLE |= dict.fromkeys(ALWAYS_ALLOWED, (ALLOW,) * len(OperationKind))
 
 

@@ -87,7 +87,7 @@ def cron_text(chosen: SelectedCluster, job: Job) -> str:
         raise SpecError(
             "A line for cron cannot carry credentials.",
             why=f"{secret} is set here, and cron would not have it.",
-            remedy="Put them into a file with mode 0600 and name it in the cluster file as `backup: {credentials-file: …}`.",
+            remedy="Put them into a file with mode 0600 and name it in the cluster file as `credentials-file`, beside `store`.",
         )
     if variables:
         settings = (f"{name}={value}" for name, value in variables.items())
@@ -130,13 +130,14 @@ def as_user(chosen: SelectedCluster, user: str, command: str) -> Advice:
 
 
 def writable(chosen: SelectedCluster) -> list[str]:
-    """The state directory, the cluster file's, the store, temporary files, and where certificates
+    """The state directory, the cluster file's, the stores, temporary files, and where certificates
     of clients are renewed."""
     from etcdpilot.state.clients import issued_clients
     from etcdpilot.workflows.backups import stores_of
 
     folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
-    urls = (store.url for store in stores_of(chosen.wanted, chosen.state.absolute()))
+    urls = [store.url for store in stores_of(chosen.wanted, chosen.state.absolute())]
+    urls += [chosen.wanted.state.place.store] if chosen.wanted.state else []
     folders += [url.removeprefix("file://") for url in urls if url.startswith("file://")]
     folders += [client.directory for client in issued_clients(StateFolder(chosen.state))]
     return list(dict.fromkeys(folders))

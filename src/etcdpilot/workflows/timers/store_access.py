@@ -1,12 +1,14 @@
-"""What a timer needs from this environment to reach the backup stores."""
+"""What a timer needs from this environment to reach the stores of backups and of the state."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from pathlib import Path
 
 from etcdpilot.backups.providers import PROVIDERS, provider_of
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
 
 STORE_VARIABLES = tuple(
     name for each in PROVIDERS.values() for name in (*each.secrets, *each.settings)
@@ -18,13 +20,19 @@ def is_secret(name: str) -> bool:
 
 
 def store_variables(wanted: ClusterSpec, environment: Mapping[str, str]) -> dict[str, str]:
-    """Endpoint, region and role, and the keys unless they are in a file."""
+    """Endpoint, region and role, and the keys unless they are in a file. For a shared state also
+    the files of the private keys."""
     names: list[str] = []
-    for each in wanted.backup.stores if wanted.backup else ():
+    of_state = (wanted.state.place,) if wanted.state else ()
+    for each in (*(wanted.backup.stores if wanted.backup else ()), *of_state):
         if provider := provider_of(each.store):
             names += () if "credentials-file" in dict(each.options) else provider.secrets
             names += provider.settings
-    return {name: environment[name] for name in names if environment.get(name)}
+    found = {name: environment[name] for name in names if environment.get(name)}
+    if wanted.state is not None and environment.get(KEYS_VARIABLE):
+        files = filter(None, environment[KEYS_VARIABLE].split(os.pathsep))
+        found[KEYS_VARIABLE] = os.pathsep.join(str(Path(each).absolute()) for each in files)
+    return found
 
 
 async def require_store_credentials(wanted: ClusterSpec, root: Path) -> None:

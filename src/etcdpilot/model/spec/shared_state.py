@@ -1,0 +1,17 @@
+"""The section `state` of a cluster file: where a team keeps the state, and who can read it."""
+
+from __future__ import annotations
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.spec.backups import StoreSpec
+
+KEYS_VARIABLE = "ETCDPILOT_DECRYPT_WITH"
+
+
+@dataclass(frozen=True, slots=True)
+class SharedStateSpec:
+    """`signed_by`: empty until `state share` has written it."""
+
+    place: StoreSpec
+    encrypt_to: tuple[str, ...]
+    signed_by: str = ""

@@ -1,0 +1,17 @@
+"""Errors of the places where several machines keep one state: Kubernetes, or a store."""
+
+from __future__ import annotations
+
+from etcdpilot.model.errors import HostFailed, Refused
+
+
+class NoAnswer(HostFailed):
+    """A write may or may not have happened. Trying again may help."""
+
+
+class WriteConflict(HostFailed):
+    """The condition of a write was false: somebody else has written since it was read."""
+
+
+class StateUnavailable(Refused):
+    """The shared state cannot be used for a change."""

@@ -1,0 +1,94 @@
+"""What this machine keeps of a shared state: the file as it last was in the store, still encrypted,
+and plain copies of the few records that other programs read."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+
+from etcdpilot.files.permissions import make_directory
+from etcdpilot.libs.envelope.streams import NotOpened
+from etcdpilot.state.places import LAST_COPY_FILE
+from etcdpilot.state.record_copies import RecordCopies
+from etcdpilot.state.records import PASSWORDS
+from etcdpilot.state.shared_document import SharedDocument
+from etcdpilot.state.store import RecordDirectory, alone_in
+
+OF_A_USER = re.compile(r"[^.~#]+")  # not a file of an editor
+
+
+class LocalCopy:
+    """`tell` gets a line for the user if files were moved."""
+
+    def __init__(
+        self,
+        copies: RecordCopies,
+        opened: Callable[[bytes], SharedDocument],
+        tell: Callable[[str], None],
+    ) -> None:
+        self.copies, self.folder, self._opened, self._tell = copies, copies.folder, opened, tell
+        self.path = self.folder.root / LAST_COPY_FILE
+
+    def read(self) -> SharedDocument | None:
+        """None also if it is damaged, or for another key: the store replaces it then."""
+        content = self.folder.read(LAST_COPY_FILE)
+        with suppress(NotOpened):
+            return None if content is None else self._opened(content)
+        return None
+
+    def keep(self, content: bytes, document: SharedDocument) -> None:
+        """Unless another process has kept a later one."""
+        self.folder.make()
+        with alone_in(self.folder.root):
+            before = self.read()
+            if before and before.follows(document) and not document.follows(before):
+                return
+            if not self.path.exists():
+                self._set_aside(document)
+            earlier = before.contents if before else {}
+            edited = self.edited_passwords(earlier) if before else {}
+            for name in {*earlier, *document.contents}:
+                now = document.contents.get(name)
+                is_waiting = name in edited and now == earlier.get(name)
+                if self.copies.has(name) and not is_waiting:
+                    self.copies.write(name, now)
+            if self.folder.read(LAST_COPY_FILE) != content:
+                self.folder.write(LAST_COPY_FILE, content)
+
+    def edited_passwords(self, contents: Mapping[str, bytes]) -> dict[str, bytes]:
+        """As in a state directory, people change a password by editing its file."""
+        own = filter(OF_A_USER.fullmatch, self.folder.names(PASSWORDS.folder))
+        found = {name: self.folder.read(name) for name in (PASSWORDS[x].name for x in own)}
+        return {name: x for name, x in found.items() if x is not None and x != contents.get(name)}
+
+    def _set_aside(self, document: SharedDocument) -> None:
+        """The records of the state directory that this was."""
+        from etcdpilot.state.directory import StateFolder
+        from etcdpilot.state.export import exported_records
+
+        root = self.folder.root
+        names = {*exported_records(StateFolder(root, self.folder)), *document.contents}
+        present = sorted(name for name in names if self.copies.exists(name))
+        if not present:
+            return
+        aside = unused_folder(root)
+        for name in present:
+            make_directory((aside / name).parent)
+            (root / name).rename(aside / name)
+        self._tell(
+            f"The earlier files of the state directory are in {aside}, not encrypted. Delete them when you do not "
+            "need them."
+        )
+
+
+def unused_folder(root: Path) -> Path:
+    folders = (root / f"before-sharing-{number}" for number in count(1))
+    return next(each for each in folders if not each.exists())
+
+
+def waiting_notes(root: Path) -> RecordDirectory:
+    """Notes that were made while the store could not be used. They count only until it is back."""
+    return RecordDirectory(root / "while-unreachable")

@@ -1,0 +1,188 @@
+"""The files of a shared state on its shelf: the present one, and one for each kept version.
+
+This decides whether to believe them. `shared_store.py` makes records of them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property, lru_cache
+
+from etcdpilot.libs.envelope.keys import AgeIdentity
+from etcdpilot.libs.envelope.streams import NotOpened, WrongKey
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.reports.shared_state import StateVersion
+from etcdpilot.model.spec.shared_state import SharedStateSpec
+from etcdpilot.state import shared_problems as problems
+from etcdpilot.state.last_copy import LocalCopy
+from etcdpilot.state.record_copies import RecordCopies
+from etcdpilot.state.records import IDENTITY
+from etcdpilot.state.shared_document import (
+    KEPT,
+    NewerFormat,
+    SharedDocument,
+    digest_of,
+    open_document,
+    opens,
+    seal_document,
+)
+from etcdpilot.state.shared_problems import StateFault, StateProblem
+from etcdpilot.state.shelf import Shelf, ShelfFile, overwrite
+
+PRESENT, VERSIONS = "state.age", "versions"
+KEPT_NAME = re.compile(r"([0-9]{8})-[0-9a-f]{8}\.age")
+
+
+@dataclass(frozen=True, slots=True)
+class VaultSight:
+    """`file`: what the store has. `stored`: its content, if that is authentic, even if it was
+    rolled back. `copy`: the last one on this machine."""
+
+    file: ShelfFile | None = None
+    stored: SharedDocument | None = None
+    copy: SharedDocument | None = None
+    problem: StateProblem | None = None
+
+    @property
+    def tag(self) -> str | None:
+        return self.file.tag if self.file else None
+
+
+class Vault:
+    """`keys` reads the private keys of the user, or raises SpecError."""
+
+    def __init__(
+        self,
+        cluster: str,
+        settings: SharedStateSpec,
+        shelf: Shelf,
+        copies: RecordCopies,
+        keys: Callable[[], Sequence[AgeIdentity]],
+        tell: Callable[[str], None],
+    ) -> None:
+        self.cluster, self.settings, self.shelf, self._keys = cluster, settings, shelf, keys
+        self.opened = lru_cache(4)(lambda content: open_document(content, self.identities))
+        self.local = LocalCopy(copies, self.opened, tell)
+
+    @cached_property
+    def identities(self) -> Sequence[AgeIdentity]:
+        if found := self._keys():
+            return found
+        raise problems.no_key(self.shelf.url)
+
+    def own_key(self, recipients: Sequence[str]) -> str:
+        """The first of these public keys to which the user has the private one, or nothing."""
+        return next((each for each in recipients if opens(each, self.identities)), "")
+
+    def look(self, *, in_a_hurry: bool = False) -> VaultSight:
+        """A state without a problem becomes the last copy. That is read first: a later one, which
+        another process keeps meanwhile, would make the store seem rolled back."""
+        _ = self.identities
+        copy = self.local.read()
+        try:
+            sight = self._look(copy, in_a_hurry=in_a_hurry and copy is not None)
+            if sight.problem and sight.problem.fault is StateFault.ROLLED_BACK:
+                sight = self._look(copy, in_a_hurry=False)  # a command has just kept a version
+        except (HostFailed, SpecError) as error:  # SpecError: there are no credentials
+            return VaultSight(copy=copy, problem=problems.unreachable(error))
+        if sight.file and sight.stored and not sight.problem:
+            self.local.keep(sight.file.content, sight.stored)
+        return sight
+
+    def _look(self, copy: SharedDocument | None, *, in_a_hurry: bool) -> VaultSight:
+        url, file = self.shelf.url, self.shelf.fetch(PRESENT, in_a_hurry=in_a_hurry)
+        if not self.settings.signed_by:
+            return VaultSight(file, None, copy, problems.not_shared_yet(url))
+        if file is None:
+            has_copy = copy is not None or self.local.copies.exists(IDENTITY.name)
+            return VaultSight(None, None, copy, problems.empty(url, has_copy=has_copy))
+        try:
+            stored = self.opened(file.content)
+        except WrongKey:
+            return VaultSight(file, None, copy, problems.other_keys(url))
+        except NewerFormat:
+            return VaultSight(file, None, copy, problems.newer_format(url))
+        except NotOpened as error:
+            return VaultSight(file, None, copy, problems.damaged(url, str(error)))
+        if not self.is_authentic(stored):
+            return VaultSight(file, None, copy, problems.not_signed(url))
+        return VaultSight(file, stored, copy, self._rollback(stored, copy))
+
+    def is_authentic(self, document: SharedDocument) -> bool:
+        return document.cluster == self.cluster and document.has_had(self.settings.signed_by)
+
+    def _rollback(self, stored: SharedDocument, copy: SharedDocument | None) -> StateProblem | None:
+        """A copy does not count if the cluster file names the signer of a state that began anew."""
+        url, now = self.shelf.url, stored.version
+        if copy is not None and (self.is_authentic(copy) or stored.has_had(copy.signer)):
+            if not stored.follows(copy):
+                return problems.rolled_back(url, now, copy.version, self.local.path)
+            if copy.version == now:
+                return None
+        newer = next(self.authentic_versions(since=now.number), None)
+        if newer is not None and not stored.follows(newer) and newer.follows(stored):
+            return problems.rolled_back(url, now, newer.version, None)
+        return None
+
+    def publish(self, document: SharedDocument, tag: str | None) -> VaultSight:
+        """Raises WriteConflict unless the store still has this tag."""
+        content = seal_document(document)
+        file = ShelfFile(content, self.shelf.swap(PRESENT, content, tag))
+        self.local.keep(content, document)
+        return VaultSight(file, document, document)
+
+    # ---- earlier versions ----
+
+    def kept_names(self) -> list[str]:
+        return [name for name in self.shelf.names(VERSIONS) if KEPT_NAME.fullmatch(name)]
+
+    def keep(self, document: SharedDocument) -> None:
+        overwrite(self.shelf, path_of(document.version), seal_document(document))
+
+    def keep_if_missing(self, document: SharedDocument) -> None:
+        """Its command may have been killed."""
+        if name_of(document.version) not in self.kept_names():
+            self.keep(document)
+
+    def prune(self, document: SharedDocument) -> None:
+        """A store may forbid it."""
+        listed = {name_of(each) for each in document.versions}
+        with suppress(HostFailed):
+            for name in self.kept_names():
+                if name not in listed and number_in(name) <= document.version.number - KEPT:
+                    self.shelf.discard(f"{VERSIONS}/{name}")
+
+    def kept(self, version: StateVersion) -> SharedDocument | None:
+        """One that a trusted state lists. Its digest proves it, whoever has signed it."""
+        found = self._read(path_of(version))
+        if found is None or digest_of(found.contents) != version.digest:
+            return None
+        return found
+
+    def authentic_versions(self, since: int = 0) -> Iterator[SharedDocument]:
+        """The newest first. For want of a trusted state that lists them."""
+        for name in reversed(self.kept_names()):
+            found = self._read(f"{VERSIONS}/{name}") if number_in(name) >= since else None
+            if found is not None and self.is_authentic(found) and name_of(found.version) == name:
+                yield found
+
+    def _read(self, path: str) -> SharedDocument | None:
+        file = self.shelf.fetch(path)
+        with suppress(NotOpened):
+            return self.opened(file.content) if file else None
+        return None
+
+
+def name_of(version: StateVersion) -> str:
+    return f"{version.number:08}-{version.run}.age"
+
+
+def path_of(version: StateVersion) -> str:
+    return f"{VERSIONS}/{name_of(version)}"
+
+
+def number_in(name: str) -> int:
+    return int(name.partition("-")[0])
