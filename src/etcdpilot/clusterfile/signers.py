@@ -55,7 +55,7 @@ class PeerSignerSection(Section):
         "standard input, and prints the certificate. {seconds} and {days} are replaced by the lifetime, and "
         "{purpose} by server, peer or client."
     )
-    timeout: Duration | None = optional("How long `command` may take.", "30s")
+    timeout: Duration | None = optional("How long `command` may take. Default: 30s.")
 
 
 class SignerSection(PeerSignerSection):
