@@ -52,7 +52,7 @@ from etcdpilot.state.schedules import (
     note_members,
     note_scheduled_run,
 )
-from etcdpilot.workflows import take_over
+from etcdpilot.workflows import state_in_backups
 from etcdpilot.workflows.backup_schedule import collect
 from etcdpilot.workflows.backups import Pruned
 from etcdpilot.workflows.status import known_backups
@@ -182,7 +182,7 @@ async def test_collected_backups_contain_the_state_directory_and_may_be_older_th
     )
     collect_one = AsyncMock(return_value=Saved(MANIFEST, ""))
     monkeypatch.setattr(collecting, "collect_one", collect_one)
-    monkeypatch.setattr(take_over, "keep_state_copy", AsyncMock(return_value="no copy"))
+    monkeypatch.setattr(state_in_backups, "keep_state_copy", AsyncMock(return_value="no copy"))
     monkeypatch.setattr(
         "etcdpilot.etcd.v2_api.v2_store_of", AsyncMock(return_value=V2Store.HAS_KEYS)
     )
