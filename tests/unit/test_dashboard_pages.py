@@ -6,7 +6,7 @@ import json
 import re
 import time
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from urllib.parse import quote
 
 import pytest
@@ -17,10 +17,13 @@ from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.observing.status import with_lag
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.runs import RunRecord
 from tests.unit import test_dashboard
 from tests.unit.test_dashboard import NAMES, PLACES, Browser, status
 
@@ -126,3 +129,16 @@ async def test_the_overview_has_numbers_and_times_for_programs(browser: Browser)
 async def test_odd_periods_give_a_page_or_a_clear_error(browser: Browser, query: str) -> None:
     page = await browser.get(f"/c/prod/timeline?{quote(query, safe='=&')}")
     assert page.status in (200, 400) and "Internal error" not in page.text
+
+
+async def test_a_new_timeline_lists_the_plans_from_before_its_history(
+    browser: Browser, cluster: WatchedCluster
+) -> None:
+    state = StateFolder(cluster.root)
+    state.store.make()
+    record = RunRecord(state, "restart", lambda: datetime.now(UTC) - timedelta(hours=5))
+    record.begin(Plan("prod", test_dashboard.WELL, ()))
+    record.end(None)
+    for query, kinds in (("", ["plan"]), ("?hours=1", [])):
+        events = json.loads((await browser.get(f"/c/prod/timeline.json{query}")).text)
+        assert [each["kind"] for each in events] == kinds

@@ -164,13 +164,15 @@ def event_marks(
 ) -> Html:
     """A line for each event (its time, and whether it is bad), and a band for each outage."""
 
+    are_many = len(events) > 30
+
     def x(at: float) -> int:
         return round(period.share(at) * SIDE)
 
     def lines(places: set[int]) -> str:
-        # Hundreds of whole lines would hide the curves.
-        length = SIDE if len(events) <= 30 else SIDE // 12
-        return "".join(f"M{place} 0V{length}" for place in sorted(places))
+        if are_many:  # whole lines would hide the curves, so short ones stand above them
+            return "".join(f"M{x} -80V-35" for x in sorted({each // 16 * 16 for each in places}))
+        return "".join(f"M{place} 0V{SIDE}" for place in sorted(places))
 
     bands = "".join(sorted({f"M{x(a)} 0H{max(x(b), x(a) + 2)}V{SIDE}H{x(a)}Z" for a, b in outages}))
     return tag(
@@ -178,6 +180,7 @@ def event_marks(
         tag("path", d=bands, class_="outage"),
         tag("path", d=lines({x(at) for at, is_bad in events if not is_bad}), class_="mark"),
         tag("path", d=lines({x(at) for at, is_bad in events if is_bad}), class_="mark bad"),
+        class_="many" if are_many else None,
     )
 
 

@@ -9,6 +9,7 @@ from etcdpilot.features.dashboard.happenings import (
     happening_document,
     happening_text,
     happening_time,
+    happenings,
 )
 from etcdpilot.features.dashboard.history import DAY
 from etcdpilot.features.dashboard.html import Html, joined, tag
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.changes import Happening
 
 SHOWN = 200
+PERIOD = ("hours", "minutes", "from", "until")
 
 
 async def timeline_page(visit: Visit) -> Page:
@@ -34,10 +36,13 @@ async def timeline_page(visit: Visit) -> Page:
     await cluster.list_backups(is_update=visit.is_update)
     found = await recollect(cluster, await asked_period(visit, longest=DAY, most=180))
     skipped = visit.number("skip")
-    events = found.events[skipped : skipped + SHOWN]
+    listed = found.events
+    if not any(map(visit.text, PERIOD)):  # plans and backups may be older than the history
+        listed = await happenings(cluster, found.period.now - DAY)
+    events = listed[skipped : skipped + SHOWN]
     parts = [
         ("graphs", joined([spans_view(visit, "Charts", "timeline"), charts_view(cluster, found)])),
-        ("table", events_table(visit, events, len(found.events))),
+        ("table", events_table(visit, events, len(listed))),
     ]
     document = [happening_document(each) for each in events]
     page = Page("Timeline", parts, document, Command("journal"), layout="timeline")
@@ -70,7 +75,7 @@ def events_table(visit: Visit, events: Sequence[Happening], number: int) -> Html
         return empty("No event is known in this time.")
     cluster, following = visit.cluster, visit.number("skip") + SHOWN
     rows = [[happening_time(cluster, each), happening_text(each)] for each in events]
-    same = {name: visit.text(name) for name in ("hours", "minutes", "from", "until")}
+    same = {name: visit.text(name) for name in PERIOD}
     older = button("Older events", link_to(cluster, "timeline", **same, skip=following))
     return joined(
         [
