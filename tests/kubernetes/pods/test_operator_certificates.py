@@ -50,11 +50,13 @@ def test_the_operator_waits_for_the_secrets_and_renewed_ones_restart_nothing(nam
     )
     assert demo.parts("statefulsets") == {}
     issue(demo, servers, "demo-root", "root", ())
-    missing = "The server certificate of etcd-0, tls.crt in the Secret demo-etcd-0-server,"
+    first = issue_for("etcd-0")
+    missing = "The server certificate of etcd-1, tls.crt in the Secret demo-etcd-1-server,"
     demo.wait("the next refusal", lambda: missing in demo.condition("Degraded").get("message", ""))
-    first = [issue_for(f"etcd-{number}") for number in range(3)]
+    issue_for("etcd-1")
+    issue_for("etcd-2")
     demo.wait_until_healthy()
-    assert installed("etcd-0") == first[0]
+    assert installed("etcd-0") == first
 
     running = demo.parts("pods")
     with demo.writer():
