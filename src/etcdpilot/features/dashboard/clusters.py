@@ -222,7 +222,7 @@ class WatchedCluster:
             except Exception as error:
                 if self.context is context and not has_failed:
                     has_failed, failure = True, unforeseen(error)
-                    self.writer.did("dashboard", f"A measurement has failed: {failure.whole}")
+                    self.writer.did("dashboard", f"A measurement has failed: {failure}")
             await asyncio.sleep(STEP - time.time() % STEP)
 
     async def _follow_runs(self) -> None:
