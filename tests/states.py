@@ -43,6 +43,9 @@ class RecordsInMemory:
         finally:
             self.is_locked = False
 
+    def problem(self) -> None:
+        return None
+
     def holder(self) -> None:
         return None
 

@@ -14,7 +14,7 @@ from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.providers import AMAZON, CredentialSource
 from etcdpilot.backups.store_failures import PASSING, StoreTrouble, judge
 from etcdpilot.libs.tracing import traced
-from etcdpilot.model.store_errors import NoAnswer, WriteConflict
+from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 from etcdpilot.state.shelf import LARGEST, ShelfFile
 
 # Well below the life of the locks, which are not renewed while a request blocks.
@@ -84,7 +84,7 @@ class BucketShelf(ObjectStore):
             what = f"Could not {doing} in {self.url}."
             if trouble in PASSING:
                 remedy = "Run this again when the store answers."
-                raise NoAnswer(self.url, what, why=reason, remedy=remedy) from None
+                raise StoreSilent(self.url, what, why=reason, remedy=remedy) from None
             raise self._failure(what, trouble, reason) from None
 
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.store_errors import NoAnswer, WriteConflict
+from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 
 
 class KubeFailed(HostFailed):
     """`host` is the URL of the API server."""
 
 
-class KubeUnreachable(KubeFailed, NoAnswer):
+class KubeUnreachable(KubeFailed, StoreSilent):
     """No answer, or 5xx. A change may or may not have happened."""
 
 

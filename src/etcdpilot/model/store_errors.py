@@ -5,7 +5,7 @@ from __future__ import annotations
 from etcdpilot.model.errors import HostFailed, Refused
 
 
-class NoAnswer(HostFailed):
+class StoreSilent(HostFailed):
     """A write may or may not have happened. Trying again may help."""
 
 

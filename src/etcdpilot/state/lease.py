@@ -31,7 +31,7 @@ from etcdpilot.kube.errors import KubeNotFound
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
 from etcdpilot.model.spec.pods import GROUP
 from etcdpilot.model.state.locks import LOOK_FIRST, QUESTION, STOPPED, Holder, Progress, printable
-from etcdpilot.model.store_errors import NoAnswer, WriteConflict
+from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 
 LIFE_SECONDS = 30
 FRESH_SECONDS = LIFE_SECONDS / 2
@@ -126,7 +126,7 @@ class ClusterLease:
             try:
                 if self._renew() and self.is_fresh:
                     return
-            except NoAnswer as error:
+            except StoreSilent as error:
                 why = f"{error.what} {error.why}".strip()
                 CLOCK.sleep(1.0)
         raise LockLost(

@@ -24,7 +24,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed, LockLost, SpecError
 from etcdpilot.model.reports.shared_state import StateVersion
 from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder, printable
-from etcdpilot.model.store_errors import NoAnswer, StateUnavailable, WriteConflict
+from etcdpilot.model.store_errors import StateUnavailable, StoreSilent, WriteConflict
 from etcdpilot.state import lease
 from etcdpilot.state import shared_problems as problems
 from etcdpilot.state.journal import appended, shortened
@@ -276,7 +276,7 @@ class RecordVault:
                 if not is_unreachable(sight):
                     return self._try(attempt, sight)
                 lease.CLOCK.sleep(1.0)
-            except (WriteConflict, NoAnswer) as error:
+            except (WriteConflict, StoreSilent) as error:
                 failure = error
             except HostFailed as error:
                 failure = error

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, Protocol
 
 from etcdpilot.files.writing import delete, write_private
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.store_errors import NoAnswer, WriteConflict
+from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 
 LARGEST = 16 << 20
 
@@ -29,8 +29,8 @@ class ShelfFile(NamedTuple):
     tag: str
 
 
-class Shelf(Protocol):
-    """Every call blocks, and may raise HostFailed: NoAnswer if trying again may help. Others can
+class StateShelf(Protocol):
+    """Every call blocks, and may raise HostFailed: StoreSilent if trying again may help. Others can
     write there, so nothing that it returns is trusted."""
 
     @property
@@ -52,12 +52,12 @@ class Shelf(Protocol):
         """Before the first write of a state that moves here."""
 
 
-def overwrite(shelf: Shelf, name: str, content: bytes) -> None:
+def overwrite(shelf: StateShelf, name: str, content: bytes) -> None:
     before = shelf.fetch(name)
     shelf.swap(name, content, before.tag if before else None)
 
 
-def require_conditional_writes(shelf: Shelf) -> None:
+def require_conditional_writes(shelf: StateShelf) -> None:
     """Some stores ignore conditions. Two commands would then undo each other's changes."""
     name = f"probe-{secrets.token_hex(4)}"
     first = shelf.swap(name, b"1", None)
@@ -170,12 +170,12 @@ class DirectoryShelf:
                 return fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
             time.sleep(0.01)
         why = f"Another process has locked {self.root}/.writing for more than 5 s."
-        raise NoAnswer(self.url, f"Could not write in {self.url}.", why=why)
+        raise StoreSilent(self.url, f"Could not write in {self.url}.", why=why)
 
     @contextmanager
     def _failures(self, doing: str) -> Iterator[None]:
         if not self.store.is_dir():
-            raise NoAnswer(
+            raise StoreSilent(
                 self.url,
                 f"Could not {doing} in {self.url}.",
                 why=f"There is no directory {self.store}.",
@@ -198,7 +198,7 @@ class ShelfLease:
     NAME = "lock.json"
     keeper = "the store"
 
-    def __init__(self, shelf: Shelf) -> None:
+    def __init__(self, shelf: StateShelf) -> None:
         self.shelf = shelf
 
     def __str__(self) -> str:

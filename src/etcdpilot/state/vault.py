@@ -30,7 +30,7 @@ from etcdpilot.state.shared_document import (
     seal_document,
 )
 from etcdpilot.state.shared_problems import StateFault, StateProblem
-from etcdpilot.state.shelf import Shelf, ShelfFile, overwrite
+from etcdpilot.state.shelf import ShelfFile, StateShelf, overwrite
 
 PRESENT, VERSIONS = "state.age", "versions"
 KEPT_NAME = re.compile(r"([0-9]{8})-[0-9a-f]{8}\.age")
@@ -58,7 +58,7 @@ class Vault:
         self,
         cluster: str,
         settings: SharedStateSpec,
-        shelf: Shelf,
+        shelf: StateShelf,
         copies: RecordCopies,
         keys: Callable[[], Sequence[AgeIdentity]],
         tell: Callable[[str], None],

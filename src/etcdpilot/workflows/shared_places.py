@@ -18,7 +18,7 @@ from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.record_copies import RecordCopies
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR, PASSWORDS
 from etcdpilot.state.shared_store import DirectoryToShare, RecordVault
-from etcdpilot.state.shelf import DirectoryShelf, Shelf
+from etcdpilot.state.shelf import DirectoryShelf, StateShelf
 from etcdpilot.state.store import RecordDirectory, keep_elsewhere, store_at
 from etcdpilot.state.vault import Vault
 
@@ -52,7 +52,7 @@ def records_of(wanted: ClusterSpec, root: Path) -> RecordVault:
     return RecordVault(Vault(wanted.name, wanted.state, shelf, copies, own_keys, tell), tell)
 
 
-def shelf_at(place: StoreSpec, folder: str) -> Shelf:
+def shelf_at(place: StoreSpec, folder: str) -> StateShelf:
     if not place.is_remote:
         return DirectoryShelf(Path(unquote(urlsplit(place.store).path)), folder)
     from etcdpilot.backups.bucket_shelf import BucketShelf

@@ -15,7 +15,7 @@ import pytest
 from etcdpilot.libs.envelope.keys import identities_in
 from etcdpilot.libs.envelope.streams import sealed, unsealed
 from etcdpilot.model.errors import Busy, LockLost
-from etcdpilot.model.store_errors import NoAnswer, StateUnavailable
+from etcdpilot.model.store_errors import StateUnavailable, StoreSilent
 from etcdpilot.state import lease
 from etcdpilot.state.declaring import file_record
 from etcdpilot.state.records import JOURNAL, SIZES
@@ -108,7 +108,7 @@ def test_a_write_whose_answer_is_lost_is_made_once(
     def swap(shelf: DirectoryShelf, name: str, content: bytes, tag: str | None) -> str:
         new = real(shelf, name, content, tag)
         if name == "state.age" and lost and lost.pop():
-            raise NoAnswer("store", "The connection broke.")
+            raise StoreSilent("store", "The connection broke.")
         return new
 
     monkeypatch.setattr(DirectoryShelf, "swap", swap)
