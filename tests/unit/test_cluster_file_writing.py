@@ -89,7 +89,7 @@ class TestInit:
             "-oProxy",
             "--etcd-version",
             "--name",
-            "--user",
+            "--ssh-user",
         ):
             assert said in caught.value.why
 

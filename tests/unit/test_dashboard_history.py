@@ -14,7 +14,7 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdpilot.features.dashboard import history as module
@@ -301,6 +301,7 @@ def test_a_p99_is_interpolated_within_its_bucket() -> None:
 
 
 @given(st.sets(st.lists(st.sampled_from([b"/", b"a", b"b"]), min_size=1, max_size=7).map(b"".join)))
+@example({b"/", b"a/", b"/a"})
 def test_each_changed_key_is_in_one_group_whose_prefix_it_has(keys: set[bytes]) -> None:
     groups = grouped([(key, "deleted") for key in keys])
     assert sorted(key for own in groups.values() for key, _ in own) == sorted(keys)

@@ -611,6 +611,11 @@ FAULTS: dict[str, Fault] = {
         "CLU-010",
         "cluster",
     ),
+    "a store of the state that cannot be used": (
+        cluster_evidence(**desired(state_problem=("It is damaged.", "", "Repair it."))),
+        "TOOL-006",
+        "cluster",
+    ),
     "a cluster that was not built yet": (
         cluster_evidence(members=ALL_DEAD, entries=SILENT, **desired(exists=False)),
         "TOOL-004",
@@ -907,6 +912,7 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     texts = "".join(path.read_text() for path in files if path.name != "machines.py")
     rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {NOT_SHOWN}
     rules -= {"TLS-003", "TLS-004"}  # found by the checks of certificates, and only looked up here
+    rules -= {"TOOL-005"}  # needs two machines: tests/simulation/test_outdated_machines.py
     found = {each.rule for evidence, _, _ in FAULTS.values() for each in diagnose(evidence)}
     assert rules - found == set()
     assert rules <= set(EXPLANATIONS)

@@ -254,7 +254,10 @@ def test_a_command_that_needs_a_cluster_file_is_replaced_by_steps_that_need_none
 @pytest.mark.parametrize(
     "words",
     [
-        *sorted(TAKE_ENDPOINTS - {"kv", "member", "monitor", "env", "dashboard", "check perf"}),
+        *sorted(
+            TAKE_ENDPOINTS - {"kv", "member", "monitor", "env", "dashboard", "check perf", "logs"}
+        ),
+        "logs a",
         *("kv get a", "member remove a", "member replace a", "member update a b", "member add a b"),
     ],
 )

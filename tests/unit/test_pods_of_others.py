@@ -188,7 +188,12 @@ def test_no_volume_is_given_up_without_a_quorum():
 
 @pytest.mark.parametrize(
     "words",
-    [*sorted(TAKE_ENDPOINTS - {"kv", "member", "monitor"}), "kv get a", "member replace a"],
+    [
+        *sorted(TAKE_ENDPOINTS - {"kv", "member", "monitor", "logs"}),
+        "logs a",
+        "kv get a",
+        "member replace a",
+    ],
 )
 def test_a_suggested_command_keeps_the_pods(words):
     line = Command.recorded(words).line(Selection(pods=PodsAsked("a/b", "prod", "my config")))

@@ -36,7 +36,7 @@ def test_a_mistyped_name_of_the_cluster_is_repeated(monkeypatch: pytest.MonkeyPa
     @click.command()
     def ask() -> None:
         monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
-        shop = SimpleNamespace(wanted=SimpleNamespace(name="shop"))
+        shop = SimpleNamespace(wanted=SimpleNamespace(name="shop", pods=None))
         confirm_name(shop, None, question="It stops.", refused=Refused("No terminal."))  # type: ignore[arg-type]
 
     error = CliRunner().invoke(ask, input="y\n").exception

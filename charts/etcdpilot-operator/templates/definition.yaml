@@ -89,7 +89,7 @@ spec:
                   type: object
                   x-kubernetes-preserve-unknown-fields: true
               consumers:
-                description: Programs that use the cluster. Each gets a Secret.
+                description: Clients that use the cluster. Each gets a Secret.
                 type: array
                 items:
                   type: object

@@ -9,7 +9,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.spec.certificates import PEER_AUTHORITY
 from etcdpilot.model.spec.given import GivenFiles, Signer
 
 
@@ -38,6 +37,8 @@ class Issuer:
         return tuple(filter(None, (first, first and first.peers)))
 
     def signer_of(self, authority: str) -> Signer | None:
+        from etcdpilot.model.spec.certificates import PEER_AUTHORITY  # too slow for `status`
+
         first = self.provided_authority
         return first.peers if first and first.peers and authority == PEER_AUTHORITY else first
 

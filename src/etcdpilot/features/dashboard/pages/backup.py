@@ -256,7 +256,8 @@ def grouped(changes: Sequence[KeyChange], depth: int = 2) -> dict[bytes, list[Ke
     for prefix, own in parts.items():
         finer = grouped(own, depth - 1) if depth > 1 and prefix != base else {}
         is_better = 0 < len(finer) <= SHOWN_PREFIXES // max(3, len(parts))
-        groups |= finer if is_better else {shared_folder(own): own}
+        for name, some in (finer if is_better else {shared_folder(own): own}).items():
+            groups.setdefault(name, []).extend(some)
     return groups
 
 
