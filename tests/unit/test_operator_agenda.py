@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from etcdpilot.features.operator.agenda import (
     BUSY,
+    HANGS_AFTER,
     IDLE_SECONDS,
     LAST_RETRY,
     MOST,
@@ -57,9 +58,17 @@ def test_rounds_that_hang_leave_their_places_to_others_up_to_a_limit():
     agenda = agenda_of(100)
     assert len(agenda.start(0)) == BUSY
     assert agenda.start(1) == []
-    assert len(agenda.start(WAITS_AFTER)) == BUSY
-    started = 2 * BUSY + sum(len(agenda.start(n * WAITS_AFTER)) for n in range(2, 50))
+    assert len(agenda.start(HANGS_AFTER)) == BUSY
+    started = 2 * BUSY + sum(len(agenda.start(n * HANGS_AFTER)) for n in range(2, 50))
     assert started == MOST
+
+
+def test_slow_rounds_make_room_only_for_a_cluster_in_which_something_has_happened():
+    agenda = agenda_of(100)
+    agenda.start(0)
+    assert agenda.start(WAITS_AFTER) == []
+    agenda.wake("ns/c099", WAITS_AFTER)
+    assert agenda.start(WAITS_AFTER) == ["ns/c099"]
 
 
 def test_a_changed_resource_goes_before_those_that_are_only_due():

@@ -11,6 +11,9 @@ FIRST_RETRY, LAST_RETRY = 2.0, 120.0
 SETTLE_SECONDS = 1.0  # after a change of a pod, because more of them follow
 # A round that takes longer than this waits for something, so it no longer counts as one of BUSY.
 WAITS_AFTER = 5.0
+# The same for starting rounds that are merely due. Rounds are also slow when the machine or the API
+# server is overloaded. More of them would then time out, be repeated, and keep it overloaded.
+HANGS_AFTER = 60.0
 BUSY, MOST = 4, 24
 RECORDER_RETRY = 15.0
 
@@ -80,10 +83,16 @@ class Agenda:
             for key, entry in self.entries.items()
             if entry.began is None and entry.due <= now
         )
-        for *_, key in due[:free]:
+        unhurried = BUSY - sum(now - began < HANGS_AFTER for began in running)
+        starting = [
+            key
+            for place, (can_wait, _, key) in enumerate(due[:free])
+            if not can_wait or place < unhurried
+        ]
+        for key in starting:
             entry = self.entries[key]
             entry.began, entry.due, entry.is_urgent = now, inf, False
-        return [key for *_, key in due[:free]]
+        return starting
 
     def finish(self, key: str, result: RoundResult, now: float) -> None:
         entry = self.entries[key]

@@ -119,8 +119,8 @@ class Supervisor:
         notes = about.get("annotations", {})
         wishes = (about["uid"], about["generation"], *map(notes.get, (PAUSED, REQUEST, APPROVE)))
         is_done = status.get("observedGeneration") == about["generation"]
-        needs_nothing = is_done and status.get("phase") == "Healthy" and REQUEST not in notes
-        if self.is_new((ETCD_CLUSTER.name, key, ""), wishes) and (is_known or not needs_nothing):
+        can_wait = is_done and status.get("phase") != "Changing" and REQUEST not in notes
+        if self.is_new((ETCD_CLUSTER.name, key, ""), wishes) and (is_known or not can_wait):
             self.agenda.wake(key, now, anew=True)
         self.news.set()
 
