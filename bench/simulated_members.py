@@ -31,6 +31,7 @@ from etcdpilot.libs.identifiers import cluster_id, member_id
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, MEMBER_LABEL, PodsSpec, secret_name
 
 REAL_PORT, REWRITING_PORT = 23790, 23791
+MOST_WATCHES = 1000
 MEMBERS = ("etcd-0", "etcd-1", "etcd-2")
 METHODS = {x.path: x for x in vars(methods).values() if isinstance(x, methods.RpcMethod)}
 
@@ -160,7 +161,10 @@ async def simulate(namespace: str, etcd: str, folder: Path) -> None:
     server.add_generic_rpc_handlers([simulation])
     server.add_insecure_port(f"127.0.0.1:{REWRITING_PORT}")
     server.start()
-    await simulation.run_pods()
+    for _ in range(MOST_WATCHES):
+        with suppress(KubeFailed):  # a busy API server drops connections
+            await simulation.run_pods()
+        await asyncio.sleep(1)
 
 
 if __name__ == "__main__":
