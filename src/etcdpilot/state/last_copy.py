@@ -48,6 +48,8 @@ class LocalCopy:
                 return
             if not self.path.exists():
                 self._set_aside(document)
+            elif before and not document.has_had(before.signer):
+                self._keep_replaced(before)
             earlier = before.contents if before else {}
             edited = self.edited_passwords(earlier) if before else {}
             for name in {*earlier, *document.contents}:
@@ -63,6 +65,15 @@ class LocalCopy:
         own = filter(OF_A_USER.fullmatch, self.folder.names(PASSWORDS.folder))
         found = {name: self.folder.read(name) for name in (PASSWORDS[x].name for x in own)}
         return {name: x for name, x in found.items() if x is not None and x != contents.get(name)}
+
+    def _keep_replaced(self, before: SharedDocument) -> None:
+        """Somebody has begun a new state. This may be the only copy of the earlier CA keys."""
+        name = f"{LAST_COPY_FILE}.{before.version.number}-{before.version.run}"
+        self.folder.write(name, self.folder.read(LAST_COPY_FILE))
+        self._tell(
+            "! The cluster file names a state that does not continue the last copy on this machine.\n"
+            f"  That copy is now {self.folder.root / name}."
+        )
 
     def _set_aside(self, document: SharedDocument) -> None:
         """The records of the state directory that this was."""

@@ -156,6 +156,22 @@ def test_a_new_store_is_filled_only_from_a_copy(tmp_path: Path) -> None:
     assert second.read("authorities/ca.key") == CA_KEY
 
 
+def test_a_state_that_begins_anew_does_not_destroy_the_last_copy(tmp_path: Path) -> None:
+    first, second = team_in(tmp_path)
+    committed = first.file.read_text()
+    shutil.rmtree(tmp_path / "store")
+    second.edit(signed_by=None)
+    second.run(*SHARE)
+    said = first.pull(second).run("journal").err
+    (kept,) = first.root.glob("shared-state.age.*")
+    assert str(kept) in said and first.read("authorities/ca.key") is None
+
+    first.file.write_text(committed)
+    kept.rename(first.root / "shared-state.age")
+    first.run("state", "revert", "--yes")
+    assert first.read("authorities/ca.key") == CA_KEY
+
+
 @pytest.mark.parametrize("step", ["publish", "keep"])
 @pytest.mark.parametrize("is_first", [True, False])
 def test_the_same_command_finishes_an_interrupted_one(
