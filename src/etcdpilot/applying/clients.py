@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import socket
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -64,6 +65,7 @@ def issue_client(
         owner=(owner.user, owner.group) if owner else None,
         replaces=replaced.fingerprint if replaced else "",
         announced=options.announced,
+        machine=socket.gethostname(),
     )
     note_client(state, client)
     try:

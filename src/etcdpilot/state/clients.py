@@ -49,13 +49,16 @@ def note_announced(state: LockedState) -> None:
 
 
 def note_client(state: LockedState, client: IssuedClient) -> None:
-    """One with the same name replaces it if its own files are gone."""
+    """It replaces one with the same name in the same directory, or whose files are gone. Only the
+    machine that has written them can see that."""
+
+    def is_gone(other: IssuedClient) -> bool:
+        is_here = other.machine == client.machine if other.machine else not state.places.is_shared
+        return is_here and not Path(other.directory, f"{other.name}.crt").exists()
+
     others = [
         each
         for each in issued_clients(state)
-        if each.name != client.name
-        or (
-            each.directory != client.directory and Path(each.directory, f"{each.name}.crt").exists()
-        )
+        if each.name != client.name or not (each.directory == client.directory or is_gone(each))
     ]
     state.write(CLIENTS, (*others, client))

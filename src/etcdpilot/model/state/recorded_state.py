@@ -44,6 +44,7 @@ class IssuedClient:
     owner: tuple[int, int] | None = None  # user and group of the files, if others were named
     replaces: str = ""  # fingerprint of the certificate that is there until the new one is written
     announced: bool = True  # False until the user knows that a rotation has renewed it
+    machine: str = ""  # the host name of the one that has `directory`; earlier releases wrote none
 
     @property
     def renewal(self) -> Command:
