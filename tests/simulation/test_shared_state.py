@@ -8,6 +8,7 @@ import pytest
 from tests.simulation import sharing
 from tests.simulation.actions import edit, fault, upgrade_to
 from tests.simulation.health import why_unhealthy
+from tests.simulation.second_machine import clone_of, put_in_place
 from tests.simulation.sequence import followable
 from tests.simulation.terminal import KILLED
 from tests.simulation.variants import HOSTS
@@ -151,6 +152,25 @@ def test_the_hosts_show_a_fresh_clone_that_the_whole_store_was_rolled_back(begin
     assert "in the store is outdated" in must(user, f"apply --state {site.home}/fresh", code=3)
     must(user, "state revert")
     site.must("plan", "--exit-code", "--state", f"{site.home}/fresh")
+
+
+def test_a_newer_state_directory_reaches_a_store_that_was_filled_from_an_older_one(begin):
+    user = begin()
+    site, older = user.site, clone_of(user)
+    must(user, "pki rotate-ca")
+    newer = clone_of(user)
+    put_in_place(user, older.text, older.state)
+    shared(user)
+    put_in_place(user, site.file.read_text(), newer.state)
+    assert "--state DIR/before-sharing-1" in must(user, "apply", code=3)
+
+    earlier, export = site.file.with_name("earlier.yaml"), f"{site.home}/newer.state"
+    earlier.write_text(newer.text)
+    aside = ("-f", str(earlier), "--state", f"{site.state}/before-sharing-1")
+    assert user.type_literally(("state", "export", export, *aside)).code == 0
+    must(user, f"state import {export}")
+    sharing.another_machine(site)
+    must(user, "plan --exit-code")
 
 
 def test_a_version_from_before_a_rotation_cannot_undo_it(begin):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from etcdpilot.model.advice import INDENT, Command, Remedy
+from etcdpilot.model.advice import INDENT, Command, Remedy, mention
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import (
@@ -69,12 +69,20 @@ def way_to_newer_state(wanted: ClusterSpec, newest: Generation) -> Remedy:
 
 
 def way_to_newer_version(newest: Generation) -> Remedy:
+    """The applied file shows whether the change can have been made without the store."""
+    was_shared = newest.file is not None and "state.signed-by" in newest.file.settings
+    unshared = (
+        f"If {newest.made.host} made that change with a state directory of its own, run {mention('state export FILE')} "
+        f"there, with a cluster file without the section `state`. Then run {mention('state import FILE')} here. If that "
+        "machine has used the store since, export with --state DIR/before-sharing-1, where DIR is its state directory."
+    )
     return Remedy(
         f"If the store was rolled back, run this on {newest.made.host}, which has the newer state:",
         Command("state revert"),
         "If somebody has gone back to an earlier version, find the newer one, and put it back:",
         Command("state history"),
         Command("state revert VERSION"),
+        "" if was_shared else unshared,
         "To go on with the state that is in the store:",
         THIS_COPY,
     )
