@@ -130,3 +130,8 @@ async def test_without_its_state_directory_a_running_cluster_is_not_called_missi
     assert "no cluster yet" not in said and "unreachable" in said and "state directory" in said
     refused = await run(folder, *elsewhere, "backup", "save", "x.db", code=None)
     assert refused.code and " up" not in refused.err
+    clone = folder.path / "clone/cluster.yaml"  # from there, the files of the member are not found
+    clone.parent.mkdir()
+    clone.write_text(file.read_text())
+    said = (await run(folder, "-f", str(clone), "status", code=1)).out
+    assert "The cluster does not exist" not in said and "state import FILE" in said

@@ -37,7 +37,10 @@ QUESTIONS = (
     Ending(
         "new-cluster-without-hosts",
         "The cluster was destroyed, and a host is gone. Where shall the next one run?",
-        lambda user, _: lost_hosts(user) and printed(user, "The cluster does not exist"),
+        lambda user, _: (
+            lost_hosts(user)
+            and printed(user, "The cluster does not exist|listens at the addresses of members")
+        ),
     ),
     Ending(
         "move-before-restart",

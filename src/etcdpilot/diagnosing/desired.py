@@ -40,6 +40,20 @@ def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:
             "Its creation was interrupted, or it belongs to another state directory.",
             "Finish the creation, or find out whose it is: " + Command("apply"),
         )
+    elif any(each.accepts for each in evidence.members):
+        yield Finding(
+            "TOOL-004",
+            Severity.ERROR,
+            CLUSTER,
+            "Something listens at the addresses of members, but the state directory has no record of their cluster.",
+            "It was built from another machine or directory, or its creation was interrupted.",
+            Remedy(
+                "If it was built elsewhere, import its state:",
+                Command("state import FILE"),
+                "Otherwise, finish the creation:",
+                Command("apply"),
+            ),
+        )
     else:
         yield Finding(
             "TOOL-004",
