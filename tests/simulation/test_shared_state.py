@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from etcdpilot.state.shelf import DirectoryShelf
 from tests.simulation import sharing
 from tests.simulation.actions import edit, fault, upgrade_to
 from tests.simulation.health import why_unhealthy
@@ -82,6 +83,18 @@ def test_a_fresh_clone_has_nothing_to_do_with_any_source_of_certificates(begin, 
     user = shared(begin(tls=tls))
     sharing.another_machine(user.site)
     must(user, "plan --exit-code")
+
+
+def test_a_plan_reads_the_store_once(begin, monkeypatch):
+    user, fetched, fetch = shared(begin()), [], DirectoryShelf.fetch
+
+    def counted(shelf, name, **how):
+        fetched.append(name)
+        return fetch(shelf, name, **how)
+
+    monkeypatch.setattr(DirectoryShelf, "fetch", counted)
+    must(user, "plan --exit-code")
+    assert fetched == ["state.age"]
 
 
 def test_a_saved_plan_is_applied_from_another_folder_or_refused_as_outdated(begin):

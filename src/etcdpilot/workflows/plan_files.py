@@ -89,9 +89,12 @@ async def make_plan(
 ) -> Plan:
     """Plan without the lock. A saved plan of a new cluster relies on its token, so that is
     recorded. The plan cannot carry it: a discovery token is a secret."""
-    if problem := StateFolder(chosen.state).store.problem():
+    records = StateFolder(chosen.state)
+    if problem := records.store.problem():
         raise problem
-    async with opening.open_cluster(chosen.wanted, chosen.state, chosen.warnings) as context:
+    # Opening the folder again would ask the store again, and fall back to the last copy.
+    state: StateFolder | Path = records if chosen.wanted.state else chosen.state
+    async with opening.open_cluster(chosen.wanted, state, chosen.warnings) as context:
         context.waived = waived
         change = Change("apply", plan=operations.plan)
         found = await if_current(context, plan_if_allowed(context, change))
