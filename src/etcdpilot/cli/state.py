@@ -156,7 +156,8 @@ def new_key(call: Invocation, target: str | None) -> None:
     if path is not None:
         kept = (
             "To encrypt the backups themselves for it, list it below `backup.encrypt-to`.\n"
-            f"{path} is the private key. Move it to a safe place, apart from this machine and from the backups."
+            "For a key of a team member, list it only below `state.encrypt-to`, and keep the file here.\n"
+            f"{path} is the private key. Move a recovery key to a safe place, apart from this machine and the backups."
         )
     call.print_result(
         {"public_key": public, "private_key_file": path},
