@@ -1,5 +1,8 @@
 """--timeout during a change. Here it has always expired, so each run does as little as it may."""
 
+import re
+import shlex
+
 import pytest
 
 from etcdpilot.workflows.time_limit import TIME_LIMIT
@@ -32,3 +35,17 @@ def test_the_cluster_works_whenever_a_change_stops_and_the_same_command_finishes
     assert codes[-1] == 0, "\n".join(user.transcript[-6:])
     assert (TIMED_OUT in codes) == (not command.startswith(("member remove", "restore")))
     assert user.type("plan --exit-code").code == 0, user.transcript[-1]
+
+
+def test_the_advice_after_a_restart_has_timed_out_restarts_each_member_once(begin, monkeypatch):
+    user = begin()
+    monkeypatch.setattr(TIME_LIMIT, "_seconds", 1.0)
+    results = [user.type("restart")]
+    while results[-1].code == TIMED_OUT and len(results) < 5:
+        user.world.settle()
+        program, *words = shlex.split(results[-1].text.splitlines()[-1])
+        assert program.endswith("etcdpilot"), results[-1].text
+        results.append(user.type_literally(tuple(words)))
+    assert [each.code for each in results] == [TIMED_OUT, TIMED_OUT, 0]
+    restarted = re.findall(r"✓ \S+ restart (\S+)", "\n".join(each.text for each in results))
+    assert sorted(restarted) == ["etcd-0", "etcd-1", "etcd-2"]

@@ -7,6 +7,7 @@ import click
 from etcdpilot.console.changes import maintain
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
+from etcdpilot.model.advice import Command, Remedy
 
 
 @click.command()
@@ -22,6 +23,14 @@ from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 def restart(call: Invocation, names: tuple[str, ...]) -> None:
     """Restart every member, one at a time. The leader restarts last, after it has handed over the
     leadership. Does not edit the cluster file."""
+    from etcdpilot.model.steps.steps import RestartMember
     from etcdpilot.workflows import rolling
+    from etcdpilot.workflows.time_limit import TimedOut
 
-    maintain(call, call.select_cluster(), rolling.restart(frozenset(names)))
+    try:
+        maintain(call, call.select_cluster(), rolling.restart(frozenset(names)))
+    except TimedOut as error:  # the same command would begin again with the first member
+        if left := [each.member for each in error.left if isinstance(each, RestartMember)]:
+            rest = Command("restart").option("--member", *left)
+            error.advice = Remedy("To restart the remaining members:", rest)
+        raise

@@ -17,6 +17,7 @@ from etcdpilot.model.errors import EtcdpilotError
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.steps.steps import Step
 
 AFTER_STEPS = 60.0  # seconds to check and record what the steps have done
 TO_CLEAN_UP = 20.0  # seconds after the interruption
@@ -26,6 +27,7 @@ class TimedOut(EtcdpilotError):
     """The exit code is that of the program `timeout`."""
 
     exit_code = 124
+    left: tuple[Step, ...] = ()  # of the plan, if it has stopped between two steps
 
 
 class TimeLimit:
@@ -80,7 +82,9 @@ class TimeLimit:
 
     def require_time(self, plan: Plan, done: int) -> None:
         if self._seconds and time.monotonic() > self._expires and may_pause(plan, done):
-            raise self._error(f"It has stopped after step {done} of {len(plan.steps)}.")
+            error = self._error(f"It has stopped after step {done} of {len(plan.steps)}.")
+            error.left = tuple(each.step for each in plan.steps[done:])
+            raise error
 
     def _error(self, why: str = "") -> TimedOut:
         return TimedOut(
