@@ -162,6 +162,29 @@ async def test_after_ctrl_c_it_names_the_command_that_continues(
     assert await present(client) == {"gone": "1"}
 
 
+async def test_after_its_time_limit_it_ends_with_124_and_the_command_that_continues(
+    etcd_cluster: LocalCluster, client: CoreClient
+) -> None:
+    before = await write(client, gone="1")
+    await client.kv.delete("/u/gone")
+    script = (  # the limit expires during the first write
+        "import asyncio; from etcdpilot.workflows.keys.undoing import KeyUndo\n"
+        "from etcdpilot.workflows.time_limit import TIME_LIMIT\n"
+        "async def hang(*_):\n"
+        "    with TIME_LIMIT._changed:\n"
+        "        TIME_LIMIT._interrupts = 0.0; TIME_LIMIT._changed.notify_all()\n"
+        "    await asyncio.sleep(60)\n"
+        "KeyUndo._write = hang\n"
+        "import runpy; runpy.run_module('etcdpilot', run_name='__main__')"
+    )
+    words = ("-f", etcd_cluster.file, "kv", "undo", "/u/", "--revision", str(before), "--yes")
+    command = [sys.executable, "-c", script, *words, "--timeout", "1h", "-o", "json"]
+    stopped = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
+    assert stopped.returncode == 124, stopped
+    remedy = json.loads(stopped.stdout)["error"]["remedy"]
+    assert "0 of 1 key were changed" in remedy and remedy.endswith(f"--revision {before}")
+
+
 async def test_ten_thousand_deletes_are_undone_while_others_write(
     etcd_cluster: LocalCluster, client: CoreClient
 ) -> None:

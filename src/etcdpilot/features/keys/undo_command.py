@@ -14,6 +14,7 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import key_options, with_keys
 from etcdpilot.console.completion import complete_backups
+from etcdpilot.console.conventions import TIMED_OUT
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.features.keys.arguments import KeyCluster, of_cluster, only, shown
 from etcdpilot.model.advice import Command, Remedy
@@ -144,6 +145,9 @@ async def carry_out(
             if not is_agreed:
                 raise
             counter.end()
+            if timed_out := click.get_current_context().obj.get(TIMED_OUT):
+                timed_out.advice = how_to_continue()
+                raise timed_out from None
             say(Remedy("Stopped.", how_to_continue()), err=True)
             sys.exit(130)
         finally:
