@@ -16,6 +16,7 @@ from etcdpilot.features.dashboard.findings import finding_cards
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
+from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -142,3 +143,13 @@ async def test_a_new_timeline_lists_the_plans_from_before_its_history(
     for query, kinds in (("", ["plan"]), ("?hours=1", [])):
         events = json.loads((await browser.get(f"/c/prod/timeline.json{query}")).text)
         assert [each["kind"] for each in events] == kinds
+
+
+@pytest.mark.parametrize("place", ["", "members"])
+async def test_a_page_says_what_is_wrong_with_the_cluster_file(
+    browser: Browser, cluster: WatchedCluster, place: str
+) -> None:
+    problem = Problem("cluster.yaml", 9, 1, "<b>", "there is no such key")
+    cluster.problem = SpecError("cluster.yaml has one problem.", problems=(problem,))
+    page = (await browser.get(f"/c/prod/{place}")).text
+    assert "cluster.yaml:9:1 &lt;b&gt; — there is no such key" in page

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING
 from etcdpilot.console.status import quorum_text
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.model.advice import Advice, Remedy, rendered, set_apart
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.sentences import clean
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -170,6 +172,12 @@ def not_yet(
 
 
 def error_view(error: EtcdpilotError, cluster: WatchedCluster, kind: str = "bad") -> Html:
-    why = [tag("p", with_code(each)) for each in error.why.splitlines()]
     what = tag("p", tag("strong", with_code(error.what)))
-    return notice(kind, what, why, list(paragraphs(error.advice, cluster)))
+    return notice(kind, what, error_details(error, cluster))
+
+
+def error_details(error: EtcdpilotError, cluster: WatchedCluster) -> list[Html]:
+    """What follows the first sentence."""
+    problems = error.problems if isinstance(error, SpecError) else ()
+    lines = (*(clean(str(each)) for each in problems), *error.why.splitlines())
+    return [*(tag("p", with_code(each)) for each in lines), *paragraphs(error.advice, cluster)]

@@ -20,10 +20,10 @@ from etcdpilot.features.dashboard.periods import HOUR, asked_period
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
     command_box,
+    error_details,
     error_view,
     label,
     notice,
-    paragraphs,
     quorum_view,
     sign,
     table,
@@ -99,10 +99,7 @@ def verdict_view(cluster: WatchedCluster, *, changes: bool) -> Html:
     kind, sentence, _ = verdict(cluster)
     more: list[Content] = []
     if cluster.problem is not None:
-        more = [
-            tag("p", with_code(cluster.problem.why)),
-            *paragraphs(cluster.problem.advice, cluster),
-        ]
+        more = [*error_details(cluster.problem, cluster)]
     elif status is not None and status.quorum.voters:
         known = [f"etcd {status.version}" if status.version else ""]
         known += [f"leader {status.leader}" if status.leader else "no leader"]
