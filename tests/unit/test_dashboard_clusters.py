@@ -13,6 +13,7 @@ import pytest
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.command import watched
+from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.model.selection import Selection
 from tests.unit.test_dashboard import status
@@ -108,3 +109,25 @@ async def test_a_member_that_answers_late_once_is_not_said_to_have_failed(
     cluster = WatchedCluster("prod", ExternalCluster, ExternalCluster(), Selection(), News())
     found = await cluster._confirmed_look(None)
     assert found.members[0].state == shown and not waiting
+
+
+async def test_after_an_unexpected_error_the_health_is_unknown_and_the_looks_go_on(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    tries = asyncio.Semaphore(0)
+
+    def choose() -> ExternalCluster:
+        tries.release()
+        raise OSError(24, "Too many open files")
+
+    monkeypatch.setattr("etcdpilot.features.dashboard.clusters.AGAIN_SECONDS", 0)
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    cluster = WatchedCluster("prod", choose, ExternalCluster(), Selection(), News())
+    cluster.status = status()
+    watching = asyncio.create_task(cluster._watch())
+    async with asyncio.timeout(30):
+        for _ in range(3):
+            await tries.acquire()
+    watching.cancel()
+    assert verdict(cluster).word == "Unknown" and "Too many open files" in str(cluster.problem)
+    assert len(list(tmp_path.glob("etcdpilot-*.txt"))) == 1

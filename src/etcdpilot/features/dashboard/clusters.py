@@ -136,6 +136,8 @@ class WatchedCluster:
     # What changes, at short intervals
 
     async def _watch(self) -> None:
+        """It outlives every error: pages would go on showing the last status as the present one."""
+        surprise = ""
         while True:
             try:
                 self.chosen = self.choose()
@@ -149,8 +151,15 @@ class WatchedCluster:
                     finally:
                         self.context = None  # before its connections are closed
             except EtcdpilotError as error:
+                surprise = ""
                 self._fail(error)
-                await asyncio.sleep(AGAIN_SECONDS)
+            except Exception as error:
+                if self.problem is None or repr(error) != surprise:  # one traceback is enough
+                    surprise = repr(error)
+                    self._fail(unforeseen(error))
+            else:
+                continue
+            await asyncio.sleep(AGAIN_SECONDS)
 
     def _note_names(self, chosen: Chosen) -> None:
         """Known even if the cluster cannot be opened."""
