@@ -14,6 +14,7 @@ import pytest
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.findings import finding_cards
 from etcdpilot.features.dashboard.health import verdict
+from etcdpilot.features.dashboard.key_tree import Level
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Problem, SpecError
@@ -153,3 +154,15 @@ async def test_a_page_says_what_is_wrong_with_the_cluster_file(
     cluster.problem = SpecError("cluster.yaml has one problem.", problems=(problem,))
     page = (await browser.get(f"/c/prod/{place}")).text
     assert "cluster.yaml:9:1 &lt;b&gt; — there is no such key" in page
+
+
+async def test_keys_that_are_listed_without_quorum_are_said_to_be_a_members_copy(
+    browser: Browser, cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def answer(*_asked: object, **_options: object) -> Level:
+        return Level((), b"")
+
+    monkeypatch.setattr("etcdpilot.features.dashboard.layout.Visit.ask_etcd", answer)
+    assert "may be outdated" not in (await browser.get("/c/prod/keys")).text
+    cluster.status = status(("etcd-1", "etcd-2"), None)
+    assert "may be outdated" in (await browser.get("/c/prod/keys")).text

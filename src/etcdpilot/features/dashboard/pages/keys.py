@@ -15,6 +15,7 @@ from etcdpilot.features.dashboard.pieces import (
     empty,
     hidden_fields,
     not_yet,
+    notice,
     table,
     text_field,
     whole,
@@ -44,7 +45,7 @@ async def keys_page(visit: Visit) -> Page:
     document: object
     if isinstance(level, Level):
         sizes = await sizes_of(visit, level, (prefix, start, text))
-        body = level_view(visit, level, sizes)
+        body = joined([outdated_notice(cluster), level_view(visit, level, sizes)])
         document = {
             "prefix": printable(prefix),
             "entries": [entry_document(each, sizes.get(each.path)) for each in level.entries],
@@ -62,6 +63,13 @@ async def keys_page(visit: Visit) -> Page:
         else None,
     )
     return page
+
+
+def outdated_notice(cluster: WatchedCluster) -> Html | None:
+    """The list is made of serializable reads, which a member also answers alone."""
+    if cluster.status is None or cluster.status.quorum.holds:
+        return None
+    return notice("warn", "Without quorum, these keys are a member's own copy. It may be outdated.")
 
 
 async def sizes_of(visit: Visit, level: Level, asked: tuple[bytes, bytes, bytes]) -> Sizes:
