@@ -85,12 +85,13 @@ def revert(call: Invocation, number: int | None) -> None:
 def remove(call: Invocation, names: tuple[str, ...]) -> None:
     """Remove records from a shared state, as `rm` does in a state directory. Earlier versions keep
     them."""
-    from etcdpilot.workflows.state_versions import remove_records
+    from etcdpilot.workflows.state_versions import is_reverted, remove_records
 
     chosen, asked = call.select_cluster(), f"This removes {', '.join(names)} from the state."
     number = remove_records(chosen, names, lambda: agree(call, asked))
     undoing = Remedy("Removed. To undo it:", Command("state revert {}", number))
-    call.print_result({"removed": list(names), "kept_in_version": number}, undoing)
+    said = undoing if all(map(is_reverted, names)) else "Removed."
+    call.print_result({"removed": list(names), "kept_in_version": number}, said)
 
 
 def agree(call: Invocation, text: Advice) -> None:

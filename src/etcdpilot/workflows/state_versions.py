@@ -125,9 +125,12 @@ def reverted(base: SharedDocument, target: SharedDocument) -> dict[str, bytes]:
     between = (x for x in base.versions if target.version.number <= x.number < base.version.number)
     if any(each.is_pinned for each in between):
         return dict(target.contents)
-    staying = {each.name for each in NEVER_REVERTED}
-    kept = {x: each for x, each in base.contents.items() if x in staying or not is_exported(x)}
+    kept = {name: each for name, each in base.contents.items() if not is_reverted(name)}
     return records_in(target.contents) | kept
+
+
+def is_reverted(name: str) -> bool:
+    return is_exported(name) and name not in {each.name for each in NEVER_REVERTED}
 
 
 def remove_records(chosen: SelectedCluster, names: Sequence[str], agree: Callable[[], None]) -> int:

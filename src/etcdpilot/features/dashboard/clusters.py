@@ -312,6 +312,10 @@ class WatchedCluster:
             self.no_certificates = None
         except EtcdpilotError as error:
             self.no_certificates = error
+        except Exception as error:
+            if self.context is not context:
+                raise  # `_again` repeats it
+            self.no_certificates = self.no_certificates or unforeseen(error)
         await self.look_at_backups()
 
     async def look_at_backups(self) -> None:
@@ -325,6 +329,8 @@ class WatchedCluster:
             self.no_backups = HostFailed(self.name, "The store for backups does not answer.")
         except EtcdpilotError as error:
             self.no_backups = error
+        except Exception as error:
+            self.no_backups = self.no_backups or unforeseen(error)
 
     async def list_backups(self, *, is_update: bool) -> None:
         """For a page that shows them. It waits only for a moment, and is told of a later answer."""

@@ -63,6 +63,7 @@ async def overview_page(visit: Visit) -> Page:
         "events": [happening_document(each) for each in events],
         "status": status_document(status, cluster.selection) if status else None,
         "diagnosis": diagnosis_document(diagnosis, cluster.selection) if diagnosis else None,
+        "diagnosis_is_current": cluster.present_diagnosis is not None,
     }
     parts = [
         ("verdict", verdict_view(cluster, changes=visit.changes)),
