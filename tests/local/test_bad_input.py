@@ -239,7 +239,8 @@ def test_a_cluster_file_that_is_wrong_is_refused_with_its_place(
     folder: Folder, text: str, says: str
 ):
     (folder.path / "cluster.yaml").write_text(text)
-    for verb in ("status", "plan", "ctl"):
+    # Commands that only read go on after an unknown option, with a warning.
+    for verb in ("plan",) if "frobnicate" in text else ("status", "plan", "ctl"):
         refused = folder.run(verb, code=2)
         assert says in refused.err and "cluster.yaml" in refused.err
         assert refused.err.count("✗") == 1
