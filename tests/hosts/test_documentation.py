@@ -94,4 +94,4 @@ def test_the_commands_of_the_guides_work_as_printed_on_one_cluster(
 
 def test_no_page_with_commands_is_left_out() -> None:
     pages = {page.stem for page in (DOCS / "guide").glob("*.md") if any(blocks_of(page))}
-    assert pages == {*GUIDES, *PAGES_WITHOUT_HOSTS, "outage"}
+    assert pages == {*GUIDES, *PAGES_WITHOUT_HOSTS, "outage", "team"}  # see test_team.py

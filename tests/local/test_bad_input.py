@@ -240,7 +240,8 @@ def test_a_cluster_file_that_is_wrong_is_refused_with_its_place(
 ):
     (folder.path / "cluster.yaml").write_text(text)
     # Commands that only read go on after an unknown option, with a warning.
-    for verb in ("plan",) if "frobnicate" in text else ("status", "plan", "ctl"):
+    is_unknown = "frobnicate" in text or "enable-v2" in text
+    for verb in ("plan",) if is_unknown else ("status", "plan", "ctl"):
         refused = folder.run(verb, code=2)
         assert says in refused.err and "cluster.yaml" in refused.err
         assert refused.err.count("✗") == 1

@@ -377,5 +377,6 @@ async def test_a_release_that_the_table_lacks_can_be_checked_as_advised(folder, 
     async with lone(replace(real, etcd=copy), tmp_path) as cluster:
         await ready(cluster)
         (command,) = doctor(folder, "--endpoints", cluster.endpoints[0])["VER-006"]["commands"]
-        assert "verified" in folder.run(*command["argv"][1:]).out
+        assert "--deep" in command["argv"]
+        assert folder.run(*command["argv"][1:]).out.startswith("✓")
     copy.unlink()
