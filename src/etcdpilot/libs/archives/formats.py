@@ -50,12 +50,15 @@ OTHERS = {
 
 def format_of(head: bytes) -> FileFormat:
     """`head`: the first HEAD bytes, or the whole file if it is shorter."""
-    if has_meta_page(head, 0):
+    # With the number of the page: compressed data can have bbolt's magic number at the same place.
+    if head.startswith(bytes(8)) and has_meta_page(head, 0):
         return FileFormat.DATABASE
     for each, beginning in BEGINNINGS.items():
         if re.match(beginning, head, re.DOTALL):
             return each
-    is_damaged = any(has_meta_page(head, size) or has_pages(head, size) for size in PAGE_SIZES)
+    is_damaged = has_meta_page(head, 0) or any(
+        has_meta_page(head, size) or has_pages(head, size) for size in PAGE_SIZES
+    )
     return FileFormat.DATABASE if is_damaged else FileFormat.OTHER
 
 
