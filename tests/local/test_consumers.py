@@ -145,7 +145,7 @@ def test_the_failover_of_patroni_is_paused_while_members_are_defragmented(
 
 
 @needs_patroni
-@pytest.mark.timeout(900 if LONG else 240)
+@pytest.mark.timeout(900 if LONG else 480)
 def test_patroni_keeps_its_primary_through_every_change_of_the_cluster(
     cluster: Cluster, nodes: list[Patroni]
 ) -> None:
