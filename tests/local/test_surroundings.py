@@ -125,7 +125,7 @@ def test_messages_name_etcdpilot_as_the_shell_finds_it(folder: Folder):
             text=True,
             check=True,
         )
-        assert f"\n    {named} health " in done.stdout, done.stdout
+        assert f"\n    {named} doctor " in done.stdout, done.stdout
         folder.run("down")
         shutil.rmtree(folder.path / ".etcdpilot")
 

@@ -106,7 +106,10 @@ def test_status_says_why_a_killed_member_is_down_and_up_starts_it_again(folder: 
     ended = folder.run("status", "-o", "json", code=1)
     # If it was the leader, there are no linearizable reads until the others have elected another.
     deadline = time.monotonic() + 30
-    while ended.document["cluster"]["tolerance"] < 0 and time.monotonic() < deadline:
+    while time.monotonic() < deadline and (
+        ended.document["cluster"]["tolerance"] < 0
+        or sum(bool(member["errors"]) for member in ended.document["members"]) > 1
+    ):
         ended = folder.run("status", "-o", "json", code=1)
     rows = {member["name"]: member for member in ended.document["members"]}
     assert ended.document["cluster"]["tolerance"] == 0
