@@ -278,6 +278,8 @@ def forge_a_copy(dev: Folder) -> None:
 def test_another_machine_takes_over_with_the_cluster_file_the_store_and_the_passphrase(
     dev: Folder,
 ) -> None:
+    # Records the file, from which other tests have removed keys. Their certificates are always due.
+    dev.run("apply", "--yes", code=None)
     dev.run("backup", "save")
     there = ("--state", str(dev.path / "other machine"))
     wrong = dev.run(*there, "state", "take-over", code=2, env={"ETCDPILOT_PASSPHRASE": "a" * 20})
