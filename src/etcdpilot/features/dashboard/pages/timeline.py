@@ -27,7 +27,7 @@ from etcdpilot.model.advice import Command
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.changes import Happening
 
-SHOWN = 200
+SHOWN = 100
 PERIOD = ("hours", "minutes", "from", "until")
 
 
