@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 from typing import Any
 
@@ -42,6 +43,19 @@ def test_a_refused_login_names_the_setting_to_change(
     failed = unreachable("web", SshLogin(host="web.example.test"), error)
     assert f"`{in_the_file}` below hosts.ssh" in failed.remedy
     assert f"`etcdpilot init {option}" in failed.remedy
+
+
+async def test_a_host_that_closes_before_the_login_gets_the_usual_causes() -> None:
+    async def greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"SSH-2.0-test\r\n")
+        writer.write_eof()
+        await reader.read()
+        writer.close()
+
+    async with await asyncio.start_server(greet, "127.0.0.1", 0) as server:
+        with pytest.raises(asyncssh.Error) as failed:
+            await asyncssh.connect(*server.sockets[0].getsockname(), config=None, known_hosts=None)
+    assert "no encryption" in unreachable("web", SshLogin(host="web"), failed.value).why
 
 
 class EndedConnection:

@@ -117,15 +117,28 @@ def reason(login: SshLogin, error: BaseException) -> tuple[str, Advice]:
                 f"It did not answer within {seconds} s.",
                 "Check that the host runs, and that its SSH port is open. " + by_hand,
             )
+        case _:
+            return failure_of_connection(error), by_hand
+
+
+def failure_of_connection(error: BaseException) -> str:
+    match error:
+        case asyncssh.ConnectionLost(reason="Connection lost"):
+            # If sshd closes right after its list of algorithms, asyncssh may notice the end first.
+            return (
+                "It closed the connection before the login. Usual causes: no encryption or key "
+                "exchange algorithm in common, too many waiting logins (MaxStartups), or a proxy "
+                "that has ended."
+            )
         case asyncssh.Error():
             # Anybody on the way can answer this text. With line breaks, it could look like advice.
-            return f"{printable(error.reason or str(error))}.", by_hand
+            return f"{printable(error.reason or str(error))}."
         case OSError():
             # asyncio's own text contains only the address.
             text = os.strerror(error.errno) if error.errno else str(error)
-            return f"{text}{f': {error.filename}' if error.filename else ''}.", by_hand
+            return f"{text}{f': {error.filename}' if error.filename else ''}."
         case _:
-            return f"{error}.", by_hand
+            return f"{error}."
 
 
 def ssh_line(login: SshLogin) -> Command:
