@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import json
+import os
 import pickle
 import subprocess
 import sys
@@ -76,6 +77,21 @@ def test_a_value_reaches_the_program_as_one_argument(value):
     line = Command.shell("printf {} {} {}/x", "[%s]", value, value).line()
     printed = subprocess.run(["sh", "-c", line], capture_output=True, text=True, check=True)
     assert printed.stdout == f"[{value}][{value}/x]"
+
+
+@pytest.mark.parametrize("key", [b"-x", b"--all", b"/a\xff7", b"-\n'\\!\t", "/ü\u202e".encode()])
+def test_any_key_reaches_the_command_with_its_options(key):
+    command = Command("kv undo {} --only-missing", key).option("--revision", 7)
+    assert decode(Command, encode(command)) == command
+    line = command.line(Selection("a.yaml"))
+    script = f'etcdpilot() {{ printf "%s\\0" "$@"; }}; {line}'
+    printed = subprocess.run(["bash", "-c", script], capture_output=True, check=True).stdout
+    words = [os.fsdecode(each) for each in printed.split(b"\0")[:-1]]
+    assert remedy_fields(Remedy(command), Selection("a.yaml"))["commands"][0]["argv"][1:] == words
+    undo = main.get_command(None, "kv").get_command(None, "undo")
+    given = undo.make_context("undo", words[2:]).params
+    assert [os.fsencode(each) for each in given["names"]] == [key]
+    assert (given["revision"], given["only_missing"]) == (7, True) and "-f a.yaml" in line
 
 
 def test_text_that_looks_like_a_command_stays_text():

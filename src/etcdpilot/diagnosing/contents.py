@@ -82,8 +82,8 @@ def undecodable_objects(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def repair_of(damaged: Undecodable) -> Remedy:
-    key = printable(damaged.key)
-    name = re.sub(r"[^\w.-]+", "_", key, flags=re.ASCII)[-100:].lstrip("_.-")
+    key = damaged.key
+    name = re.sub(r"[^\w.-]+", "_", printable(key), flags=re.ASCII)[-100:].lstrip("_.-")
     if damaged.good_revision:
         lease = ["--lease", f"{damaged.lease % 2**64:x}"] if damaged.lease else []
         file = f"{name}.older"

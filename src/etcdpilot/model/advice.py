@@ -41,7 +41,27 @@ class ShellSyntax:
     text: str
 
 
-Word = str | Placeholder | ShellSyntax
+@dataclass(frozen=True, slots=True)
+class UnusualKey:
+    """A key of etcd that is no printable text, or that looks like an option."""
+
+    hex: str
+
+    @property
+    def argument(self) -> str:
+        return bytes.fromhex(self.hex).decode(errors="surrogateescape")
+
+    @property
+    def text(self) -> str:
+        """`$'…'` is POSIX since 2024, and much older in bash, zsh and ksh."""
+        if self.argument.isprintable():
+            return shlex.quote(self.argument)
+        raw = bytes.fromhex(self.hex)
+        escaped = (chr(x) if 32 <= x < 127 and x not in b"'\\!" else f"\\{x:03o}" for x in raw)
+        return f"$'{''.join(escaped)}'"
+
+
+Word = str | Placeholder | ShellSyntax | UnusualKey
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +69,8 @@ class Command:
     """A command to suggest: `Command("member replace {} HOST", name)`.
 
     The template is a literal without the word `etcdpilot`. Each `{}` takes a value, or a list of
-    them, which stays one word whatever it contains. Words in capitals are placeholders.
+    them, which stays one word whatever it contains. A key of etcd is given as bytes, and must be
+    the last argument. Words in capitals are placeholders.
     """
 
     words: tuple[Word, ...] = ()
@@ -117,7 +138,9 @@ class Command:
             return shorter.selected(selection)
         end = next((i for i, each in enumerate(self.words) if ends_options(each)), len(self.words))
         own, rest = self.words[:end], self.words[end:]
-        first = next((i for i, each in enumerate(own) if is_option(each)), end)
+        if last := [x for x in own if isinstance(x, UnusualKey) and is_option(x.argument)]:
+            own, rest = tuple(x for x in own if x not in last), ("--", *last, *rest)
+        first = next((i for i, each in enumerate(own) if is_option(each)), len(own))
         leading, options = own[:first], own[first:]
         given: list[Word] = []
         if self.again and selection.verb == self.verb:
@@ -160,7 +183,16 @@ def words_of(template: str, values: tuple[object, ...]) -> Iterator[Word]:
 
 
 def as_word(value: object) -> Word:
+    if isinstance(value, bytes):
+        return key_word(value)
     return value if isinstance(value, Placeholder | ShellSyntax) else str(value)
+
+
+def key_word(key: bytes) -> Word:
+    if b"\0" in key:  # no argument of a process can have it
+        return Placeholder("KEY")
+    text = key.decode(errors="surrogateescape")
+    return text if text.isprintable() and not is_option(text) else UnusualKey(key.hex())
 
 
 def is_option(word: Word) -> bool:
@@ -307,7 +339,9 @@ def remedy_fields(advice: Advice, selection: Selection) -> dict[str, Any]:
     """For JSON: the text, and each command as a line for a shell and as arguments of a process."""
 
     def document(command: Command) -> dict[str, Any]:
-        words = command.selected(selection)
+        words = [
+            w.argument if isinstance(w, UnusualKey) else w for w in command.selected(selection)
+        ]
         has_syntax = any(isinstance(each, ShellSyntax) for each in words)
         return {
             "line": command.line(selection),

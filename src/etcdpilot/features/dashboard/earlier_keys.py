@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.features.dashboard.periods import time_of
 from etcdpilot.features.dashboard.pieces import local
@@ -78,7 +77,7 @@ async def offer_for(wish: UndoWish, cluster: WatchedCluster, client: CoreClient)
         only_missing=wish.only_missing,
         drop_leases=wish.drop_leases,
     )
-    command = Command("kv undo {}", printable(wish.prefix))
+    command = Command("kv undo {}", wish.prefix)
     command = command.option("--backup", wish.backup).option("--revision", earlier.revision or None)
     command = command.plus("--only-missing") if wish.only_missing else command
     return UndoOffer(

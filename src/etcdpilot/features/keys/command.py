@@ -204,7 +204,7 @@ def delete(
             say(
                 Remedy(
                     f"To bring {'them' if prefix else 'it'} back:",
-                    Command("kv undo {} --revision {} --only-missing", shown(key), before),
+                    Command("kv undo {} --revision {} --only-missing", key, before),
                 ),
                 err=True,
             )
@@ -335,7 +335,7 @@ def history(
                 Remedy(
                     f"etcd has no revisions of a key named exactly {shown(key)}.\nTo see the keys below it at an "
                     "older revision:",
-                    Command("kv get {} --prefix --revision REVISION", shown(key)),
+                    Command("kv get {} --prefix --revision REVISION", key),
                 ),
                 err=True,
             )

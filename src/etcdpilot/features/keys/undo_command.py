@@ -118,7 +118,7 @@ async def carry_out(
 
     def how_to_continue() -> Remedy:
         """With the revision, because `10m` and `latest` move on."""
-        again = Command("kv undo {}", shown(prefix))
+        again = Command("kv undo {}", prefix)
         if past.backup is not None:
             again = again.plus("--backup {}", past.backup)
         if past.backup is None or revision:
@@ -183,7 +183,7 @@ def show_result(work: KeyUndo) -> None:
     if work.expired:
         click.echo(f"! Left out, because their lease has just ended: {some_of(work.expired)}")
     if work.undone:
-        back = Command("kv undo {} --revision {}", shown(work.plan.prefix), work.plan.revision)
+        back = Command("kv undo {} --revision {}", work.plan.prefix, work.plan.revision)
         say(Remedy("To take this back:", back), err=True)
 
 

@@ -97,6 +97,6 @@ def what_to_delete(contents: Contents) -> Remedy:
         )
     return Remedy(
         "Look at the largest prefix, and delete what is not needed:",
-        Command("kv ls {} --depth 1", [printable(prefix)] if prefix else []),
+        Command("kv ls {} --depth 1", [prefix] if prefix else []),
         Command("kv del PREFIX --prefix"),
     )

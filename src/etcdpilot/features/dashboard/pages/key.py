@@ -71,7 +71,7 @@ async def key_page(visit: Visit) -> Page:
         return KeyView(await client.kv.get(key), await history(client, key))
 
     found = await visit.ask_etcd(("key", key), find_out)
-    page = Page(printable(key), [], None, Command("kv history {}", printable(key)))
+    page = Page(printable(key), [], None, Command("kv history {}", key))
     page.before = above(cluster, key)
     if not isinstance(found, KeyView):
         body, page.document = not_yet(found, READING, cluster)

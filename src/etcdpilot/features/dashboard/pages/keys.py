@@ -53,7 +53,7 @@ async def keys_page(visit: Visit) -> Page:
         }
     else:
         body, document = not_yet(level, READING, cluster)
-    command = Command("kv ls {}", [printable(prefix)] if prefix else [])
+    command = Command("kv ls {}", [prefix] if prefix else [])
     page = Page("Keys", [("level", body)], document, command)
     page.before = tag("div", path_view(cluster, prefix), search_form(visit), class_="head")
     page.buttons = actions(
