@@ -136,6 +136,27 @@ def test_an_outdated_plan_is_shown_again_before_it_is_applied(server: Server):
     assert "Nothing was done" in page
 
 
+def test_a_mistake_in_the_cluster_file_is_shown_and_measuring_goes_on(server: Server):
+    def measured_after(at: float) -> bool:
+        return any(x["at"] > at for x in server.document("/c/dev/history.json")["readings"])
+
+    file, shown = server.cluster.file, "last valid version"
+    good = file.read_text()
+    try:
+        file.write_text(good + "membres: 3\n")
+        until(lambda: shown in server.ask("GET", "/c/dev/")[2], PATIENCE)
+        assert "membres" in server.ask("GET", "/c/dev/")[2]
+        seen = server.document("/c/dev/overview.json")["seen_at"]
+        until(lambda: measured_after(seen), PATIENCE)
+        plan = until(
+            lambda: (x := server.document("/c/dev/plan.json?do=renew"))["ready"] and x, PATIENCE
+        )
+        assert "membres" in str(plan["error"])
+    finally:
+        file.write_text(good)
+    until(lambda: shown not in server.ask("GET", "/c/dev/")[2], PATIENCE)
+
+
 def test_a_key_is_changed_only_if_nobody_else_has_changed_it(server: Server):
     key = "/config/größe"
     server.cluster.run("kv", "put", key, "1")

@@ -17,7 +17,7 @@ from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.questions import Questions
 from etcdpilot.features.dashboard.recording import HistoryWriter
-from etcdpilot.model.errors import EtcdpilotError, HostFailed
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE
@@ -60,6 +60,7 @@ class WatchedCluster:
     status: Status | None = None
     status_at: float = 0.0
     problem: EtcdpilotError | None = None  # why there is no new status
+    bad_file: SpecError | None = None  # why an earlier version of the cluster file is used
     diagnosis: Diagnosis | None = None
     undiagnosed: EtcdpilotError | None = None
     certificates: CertificateReport | None = None
@@ -140,7 +141,7 @@ class WatchedCluster:
         surprise = ""
         while True:
             try:
-                self.chosen = self.choose()
+                self.chosen = self._read_file()
                 self._note_names(self.chosen)
                 async with opened(self.chosen, self.external) as context:
                     self.context = context
@@ -160,6 +161,17 @@ class WatchedCluster:
             else:
                 continue
             await asyncio.sleep(AGAIN_SECONDS)
+
+    def _read_file(self) -> Chosen:
+        """A mistake in it must not blind the dashboard: files are edited during incidents."""
+        self._told = None
+        try:
+            chosen, self.bad_file = self.choose(), None
+        except SpecError as error:
+            if not isinstance(self.chosen, SelectedCluster):
+                raise
+            chosen, self.bad_file = self.chosen, error
+        return chosen
 
     def _note_names(self, chosen: Chosen) -> None:
         """Known even if the cluster cannot be opened."""

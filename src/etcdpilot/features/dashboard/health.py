@@ -105,6 +105,9 @@ def degradation(status: Status) -> HealthVerdict | None:
 
 def good_health(cluster: WatchedCluster, status: Status) -> HealthVerdict:
     name, findings = status.name, findings_of(cluster)
+    if cluster.bad_file is not None:
+        sentence = f"The members of {name} are healthy, but the cluster file cannot be used."
+        return HealthVerdict("warn", sentence, "Bad file")
     if cluster.undiagnosed is not None:
         sentence = f"The members of {name} are healthy, but the other checks have failed."
         return HealthVerdict("warn", sentence, "Not checked")

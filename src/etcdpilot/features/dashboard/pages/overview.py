@@ -66,7 +66,7 @@ async def overview_page(visit: Visit) -> Page:
         "diagnosis_is_current": cluster.present_diagnosis is not None,
     }
     parts = [
-        ("verdict", verdict_view(cluster, changes=visit.changes)),
+        ("verdict", joined([verdict_view(cluster, changes=visit.changes), file_view(cluster)])),
         ("members", members_table(cluster)),
         ("numbers", numbers_view(cluster)),
         ("charts", joined([spans_view(visit, "Charts", ""), charts_view(cluster, found, CHARTS)])),
@@ -114,6 +114,14 @@ def verdict_view(cluster: WatchedCluster, *, changes: bool) -> Html:
         class_=f"verdict {kind}",
         aria_label="Verdict",
     )
+
+
+def file_view(cluster: WatchedCluster) -> Html | None:
+    if cluster.bad_file is None:
+        return None
+    meanwhile = tag("p", "Until it is corrected, the dashboard uses its last valid version.")
+    what = tag("p", tag("strong", with_code(cluster.bad_file.what)))
+    return notice("warn", what, error_details(cluster.bad_file, cluster), meanwhile)
 
 
 def next_step(cluster: WatchedCluster, *, changes: bool) -> Html | None:
