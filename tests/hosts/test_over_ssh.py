@@ -174,7 +174,7 @@ def test_embedded_etcd_is_healthy_and_gets_the_advice_of_its_distribution(
 
     until(lambda: not problems_over_ssh(site, hosts), 60)
     until(
-        lambda: site.run("status", *selecting(hosts), code=None).stdout.count(" voting ") == 2, 60
+        lambda: site.run("status", *selecting(hosts), code=None).stdout.count(" follower ") == 2, 60
     )
     until(lambda: not problems(run_there(hosts[1], "doctor", "-o", "json").stdout), 60)
     assert "CLU-030" not in run_there(hosts[1], "doctor").stdout  # a forwarded port

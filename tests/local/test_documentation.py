@@ -55,7 +55,7 @@ def test_the_first_commands_of_the_readme_work_as_printed(folder: Folder) -> Non
 
 def comparable_lines(output: str) -> set[str]:
     """Without what differs from run to run: numbers, IDs, the leader, and the width of columns."""
-    output = re.sub(r"\b[0-9a-f]*[0-9][0-9a-f]*\b", "N", output).replace(" leader ", " voting ")
+    output = re.sub(r"\b[0-9a-f]*[0-9][0-9a-f]*\b", "N", output).replace(" leader ", " follower ")
     return {" ".join(line.split()) for line in output.splitlines()} - {""}
 
 

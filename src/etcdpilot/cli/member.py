@@ -62,7 +62,7 @@ def list_(call: Invocation) -> None:
         (
             row.name,
             row.id or "?",
-            "leader" if row.is_leader else row.state,
+            row.role,
             ",".join(row.peer_urls),
             ",".join(row.client_urls),
         )

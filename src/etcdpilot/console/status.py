@@ -150,7 +150,7 @@ def member_cells(row: MemberRow) -> tuple[str, ...]:
     quota = row.db_size_quota or 0
     return (
         row.name,
-        "leader" if row.is_leader else row.state,
+        row.role,
         row.version or "?",
         "-" if row.lag is None else str(row.lag),
         size(row.db_size),

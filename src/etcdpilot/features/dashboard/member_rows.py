@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 
 HEAD = ("Member", "Role", "Lag", "Fsync p99", "Read", "Requests", "Database", "Version")
 NUMBERS = ("Lag", "Fsync p99", "Read", "Requests")
-ROLES = {"voting": "follower", "learning": "learner", "added": "not started"}
 
 
 def members_table(cluster: WatchedCluster) -> Html:
@@ -76,7 +75,7 @@ def reading_of(row: MemberRow, cluster: WatchedCluster) -> MeasuredValues:
 
 
 def role(row: MemberRow, cluster: WatchedCluster) -> Html:
-    word = "leader" if row.is_leader else ROLES.get(row.state, row.state)
+    word = "not started" if row.state == "added" else row.role
     if cluster.problem is not None or row.state == "absent":
         return label("note", word)
     kind = "bad" if row.is_voter and not row.note else "work"

@@ -17,6 +17,7 @@ from etcdpilot.diagnosing.thresholds import (
     RECOMMENDED_SYNC,
 )
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.reports.status import ROLES
 from etcdpilot.model.units import milliseconds, plural, size
 from etcdpilot.workflows.live.rates import MemberView, View
 
@@ -64,7 +65,11 @@ def member_lines(view: View, width: int) -> Iterator[Text]:
     name = max(6, *(len(clean(member.name)) for member in view.members))
     columns = (
         Column("MEMBER", name, lambda each: (clean(each.name), "")),
-        Column("STATE", 13, lambda each: (each.state, GOOD if each.works else BAD)),
+        Column(
+            "STATE",
+            13,
+            lambda each: (ROLES.get(each.state, each.state), GOOD if each.works else BAD),
+        ),
         Column("READ", -8, lambda each: (latency(each.read), "")),
         Column("FSYNC P99", -9, lambda each: timed(each.log, RECOMMENDED_SYNC)),
         Column("COMMIT", -8, lambda each: timed(each.commit, RECOMMENDED_COMMIT)),

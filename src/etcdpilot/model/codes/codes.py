@@ -192,7 +192,7 @@ PROMISES: dict[str, Explanation] = {
         "defragmented during a copy.",
         "Wait until "
         + Command("status")
-        + " shows the member as voting, or finish its joining with "
+        + " shows the member as a follower, or finish its joining with "
         + Command("apply")
         + ".",
     ),

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.returned import ReturnedMember
     from etcdpilot.model.state.standing import Inquiry
 
+ROLES = {"voting": "follower", "learning": "learner"}
+
 
 @dataclass(frozen=True, slots=True)
 class MemberRow:
@@ -50,6 +52,11 @@ class MemberRow:
     note: str = ""
     lag: int | None = None  # Raft entries that the leader has applied, and this member has not
     db_size_quota: int | None = None  # before etcd 3.6, that of the cluster file
+
+    @property
+    def role(self) -> str:
+        """`state` as tables show it."""
+        return "leader" if self.is_leader else ROLES.get(self.state, self.state)
 
     @property
     def is_voter(self) -> bool:

@@ -39,8 +39,7 @@ class CreateAuthorities(KeepsMembership):
             return f"encrypt the keys of {listed(self.names)} with the passphrase"
         if self.how == "hand over":
             return f"check that the signer has the keys of {listed(self.names)}, delete them from the state"
-        authorities = "authority" if len(self.names) == 1 else "authorities"
-        return f"{self.how} the certificate {authorities} {listed(self.names)}"
+        return f"{self.how} the {'CA' if len(self.names) == 1 else 'CAs'} {listed(self.names)}"
 
 
 @dataclass(frozen=True, slots=True)
