@@ -99,6 +99,17 @@ def test_after_a_replacement_by_upkeep_an_older_clone_shows_the_edit_that_it_nee
     must(user, "plan --exit-code")
 
 
+def test_an_edit_of_upkeep_that_git_has_discarded_is_not_taken_back(begin):
+    user = begin()
+    committed = clone_of(user).text
+    fault(user, "lose", 1)
+    for _ in range(3):
+        user.type("upkeep run --only repair")
+        fault(user, "wait", 0)
+    put_in_place(user, committed, clone_of(user).state)
+    assert f"+ members[etcd-1].host: {HOSTS[-1]}" in refused(user, "apply")
+
+
 @pytest.mark.parametrize("in_pods", [False, True])
 def test_only_a_clone_that_has_had_a_change_takes_it_back_unasked(begin, in_pods):
     user = begin(in_pods=in_pods)

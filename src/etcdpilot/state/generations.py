@@ -51,9 +51,11 @@ def has_had(state: StateFolder, file: str, applied: AppliedFile) -> bool:
     return files_had(state).get(key_of(state, file)) == applied.made.at.isoformat()
 
 
-def note_had(state: StateFolder, file: str, applied: AppliedFile) -> None:
-    if not has_had(state, file, applied):
-        had = files_had(state) | {key_of(state, file): applied.made.at.isoformat()}
+def note_had(state: StateFolder, file: str, applied: AppliedFile | None) -> None:
+    """With None, no earlier file counts as had."""
+    before = files_had(state)
+    had = before | {key_of(state, file): applied.made.at.isoformat() if applied else ""}
+    if had != before:
         write_private(state.root / HAD_HERE, json.dumps(had).encode())
 
 

@@ -117,7 +117,9 @@ class StageGenerations:
             return
         state.write(GENERATION, parent)
         if applied is not None and context.wanted.file is not None:
-            note_had(state, context.wanted.file.path, applied)
+            # No person has seen an edit of `upkeep`. If it vanishes, that is an accident.
+            is_unseen = is_finished and context.automatic and applied.made.command == UPKEEP
+            note_had(state, context.wanted.file.path, None if is_unseen else applied)
         if self.has_begun or files:
             await publish(context, parent, self.on_hosts, may_replace_others=bool(files))
 
