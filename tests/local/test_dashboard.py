@@ -146,7 +146,7 @@ def test_a_mistake_in_the_cluster_file_is_shown_and_measuring_goes_on(server: Se
         file.write_text(good + "membres: 3\n")
         until(lambda: shown in server.ask("GET", "/c/dev/")[2], PATIENCE)
         assert "membres" in server.ask("GET", "/c/dev/")[2]
-        seen = server.document("/c/dev/overview.json")["seen_at"]
+        seen = time.time()
         until(lambda: measured_after(seen), PATIENCE)
         plan = until(
             lambda: (x := server.document("/c/dev/plan.json?do=renew"))["ready"] and x, PATIENCE

@@ -95,6 +95,7 @@ def test_the_overview_is_right_at_each_moment_and_the_timeline_survives_a_restar
     page.goto(overview)
     expect_health(page)
 
+    cluster.run("backup", "save")
     first = cluster.leader()
     second, third, *survivors = (name for name in NAMES if name != first)
     cluster.kill(first)
@@ -108,6 +109,13 @@ def test_the_overview_is_right_at_each_moment_and_the_timeline_survives_a_restar
     # Starting them loses nothing, unlike `recover quorum`.
     expect(page.locator(".verdict code")).to_have_text(re.compile("^etcdpilot (apply|up)$"))
     assert shortcomings(server.ask("GET", "/")[2]) == []
+
+    page.goto(f"{overview}key?key=kept&show=value")
+    expect(page.locator("main")).to_contain_text(re.compile("outdated.*the beginning", re.S))
+    page.get_by_role("link", name="Backups").click()
+    page.locator("main a[href*='backup?']").first.click()
+    expect(page.locator("main")).to_contain_text(re.compile("unknown while.* 1 key.*In the", re.S))
+    page.goto(overview)
 
     page.get_by_role("link", name=first, exact=True).first.click()
     expect(page.get_by_role("list", name=f"Log of {first}")).to_contain_text("etcd")

@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 
 from etcdpilot.features.dashboard import history as module
 from etcdpilot.features.dashboard.changes import ClusterSight, Happening, happened, sight_of
-from etcdpilot.features.dashboard.charts import path_of, time_ticks, value_ticks
+from etcdpilot.features.dashboard.charts import dots_of, path_of, time_ticks, value_ticks
 from etcdpilot.features.dashboard.history import DAY, MOST_BYTES, MOST_EVENTS, StoredHistory
 from etcdpilot.features.dashboard.pages.backup import grouped
 from etcdpilot.features.dashboard.periods import period_between
@@ -289,6 +289,7 @@ def test_the_ticks_of_times_are_round_on_the_local_clock(zone: str) -> None:
 def test_a_curve_is_broken_where_a_member_did_not_answer() -> None:
     period = period_between(NOW - 600, NOW, NOW, 10)
     assert path_of([1, 1, None, None, 1, 1], 2, period).count("M") == 2
+    assert dots_of(path_of([1, 1, None, None, 1], 2, period)) == "M900 500h.1"
 
 
 def test_a_p99_is_interpolated_within_its_bucket() -> None:

@@ -96,7 +96,11 @@ def chart(
     ticks = value_ticks(1.03 * max(highest or 0, limit), unit)
     top = ticks[-1][0]
     paths = [
-        tag("path", d=path_of(x.values, top, period), class_=f"curve m{x.colour}") for x in curves
+        tag("path", d=d, class_=f"{kind} m{curve.colour}")
+        for curve in curves
+        for path in [path_of(curve.values, top, period)]
+        for kind, d in (("curve", path), ("dots", dots_of(path)))
+        if d or kind == "curve"
     ]
     drawn: list[Content] = [
         axes(ticks if highest is not None else ticks[:1], top, period),
@@ -155,6 +159,11 @@ def path_of(values: Sequence[float | None], top: float, period: ShownPeriod) -> 
             pieces.append(f"L{point}" if place - last <= reach else f"M{point}h.1")
             last = place
     return "".join(pieces)
+
+
+def dots_of(path: str) -> str:
+    """The readings without a neighbour. A line would not show them."""
+    return "".join(f"M{each}" for each in path.split("M") if each.endswith("h.1"))
 
 
 def event_marks(

@@ -113,6 +113,11 @@ class WatchedCluster:
         return isinstance(self.chosen, SelectedCluster)
 
     @property
+    def is_out_of_service(self) -> bool:
+        """Whether it is known that linearizable reads would fail."""
+        return self.problem is not None or not (self.status is None or self.status.quorum.holds)
+
+    @property
     def present_diagnosis(self) -> Diagnosis | None:
         """None if members have failed or come back since it was begun: its advice may be wrong."""
         if self._diagnosed is None:

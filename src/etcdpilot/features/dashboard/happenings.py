@@ -58,7 +58,8 @@ def issued_certificates(cluster: WatchedCluster) -> Iterator[Happening]:
         return
     from etcdpilot.pki.authority import CLOCK_TOLERANCE
 
-    facts = (row.facts for row in cluster.certificates.rows if row.facts is not None)
+    rows = cluster.certificates.rows  # each member has a copy of the CAs
+    facts = {row.facts.fingerprint: row.facts for row in rows if row.facts is not None}.values()
     times = sorted((each.not_before + CLOCK_TOLERANCE).timestamp() for each in facts)
     groups: Counter[float] = Counter()
     for at in times:

@@ -13,6 +13,7 @@ from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import member_address, plan_address
 from etcdpilot.features.dashboard.member_charts import colour_of, swatch
 from etcdpilot.features.dashboard.pieces import (
+    NOTHING,
     actions,
     button,
     empty,
@@ -138,4 +139,4 @@ def member_actions(row: MemberRow, cluster: WatchedCluster) -> Html:
         spoken = f"{text} {row.name}: show the plan"
         if is_offered:
             buttons.append(button(text, plan_address(cluster, action), kind, spoken=spoken))
-    return actions(buttons)
+    return actions(buttons) if buttons else NOTHING

@@ -53,6 +53,7 @@ class BackupChanges:
     groups: dict[bytes, list[KeyChange]]
     counts: dict[bytes, Counter[str]]  # of each group
     folders: Sequence[PrefixSize]
+    is_compared: bool = True
 
     @property
     def totals(self) -> dict[str, int]:
@@ -62,7 +63,7 @@ class BackupChanges:
 async def backup_page(visit: Visit) -> Page:
     cluster, name = visit.cluster, visit.text("name")
 
-    async def find_out(client: CoreClient) -> BackupChanges:
+    async def find_out(client: CoreClient | None = None) -> BackupChanges:
         from etcdpilot.backups.checking import snapshot_named
 
         async with snapshot_named(name, cluster.store(), cluster.name) as snapshot:
@@ -70,8 +71,13 @@ async def backup_page(visit: Visit) -> Page:
 
     # Another page of the list is no reason to read the backup again.
     is_turning = bool(visit.raw("skip") or visit.raw("prefix"))
-    asking = Visit(cluster, is_update=visit.is_update or is_turning)
-    found = await asking.ask_etcd(("backup", name), find_out, kept=600)
+    is_update = visit.is_update or is_turning
+    if cluster.is_out_of_service:  # then somebody chooses a backup to restore
+        ask = cluster.questions.ask
+        found = await ask(("backup alone", name), find_out, is_update=is_update, kept=600)
+    else:
+        asking = Visit(cluster, is_update=is_update)
+        found = await asking.ask_etcd(("backup", name), find_out, kept=600)
     page = Page(f"Backup {name}", [], None, Command("backup show {}", name))
     if visit.changes and cluster.is_managed:
         restore = plan_address(cluster, DashboardAction("restore", backup=name))
@@ -90,7 +96,7 @@ def backup_document(found: BackupChanges, shown: Sequence[KeyChange]) -> dict[st
     return {
         "taken_at": found.manifest and found.manifest.taken_at,
         "revision": found.manifest and found.manifest.revision,
-        "counts": found.totals,
+        "counts": found.totals if found.is_compared else None,
         "changes": [{"key": printable(key), "change": word} for key, word in shown],
         "changed_prefixes": [
             {"prefix": printable(prefix), **{word: counts[word] for word in KINDS}}
@@ -112,6 +118,8 @@ def summary_view(found: BackupChanges) -> Html:
         )
         about = tag("p", "Taken ", when(backup.taken_at, seconds=True), facts, class_="why")
     since = totals or label("good", "no key has changed")
+    if not found.is_compared:
+        since = label("note", "unknown while the cluster does not answer")
     return tag(
         "div",
         tag("p", tag("span", "Since this backup:"), since, class_="totals"),
@@ -191,10 +199,12 @@ def keys_view(visit: Visit, name: str, found: BackupChanges) -> Html:
     return tag("div", found_rows, more, id="keys")
 
 
-async def compare(snapshot: BackupInput, client: CoreClient) -> BackupChanges:
+async def compare(snapshot: BackupInput, client: CoreClient | None) -> BackupChanges:
     """By the revisions at which keys were changed last. Only keys that were written since are
     read: they may have got their old values back."""
     kept, folders = await asyncio.to_thread(contents_of, snapshot)
+    if client is None:
+        return BackupChanges(snapshot.manifest, (), {}, {}, folders, is_compared=False)
     words: dict[bytes, str] = {}
     written: dict[bytes, int] = {}
     async for kv in client.kv.scan(keys_only=True):

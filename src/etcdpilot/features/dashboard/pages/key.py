@@ -18,7 +18,7 @@ from etcdpilot.features.dashboard.key_values import (
     shown_text,
 )
 from etcdpilot.features.dashboard.layout import Page, Visit, address, link_to
-from etcdpilot.features.dashboard.pages.keys import READING, lease_text, path_view
+from etcdpilot.features.dashboard.pages.keys import READING, lease_text, outdated_notice, path_view
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
     actions,
@@ -68,9 +68,12 @@ async def key_page(visit: Visit) -> Page:
         raise SpecError("The name of the key is missing.")
 
     async def find_out(client: CoreClient) -> KeyView:
+        if is_alone:
+            return KeyView(await client.kv.get(key, serializable=True), ())
         return KeyView(await client.kv.get(key), await history(client, key))
 
-    found = await visit.ask_etcd(("key", key), find_out)
+    is_alone = cluster.is_out_of_service
+    found = await visit.ask_etcd(("key", key, is_alone), find_out)
     page = Page(printable(key), [], None, Command("kv history {}", key))
     page.before = above(cluster, key)
     if not isinstance(found, KeyView):
@@ -78,10 +81,10 @@ async def key_page(visit: Visit) -> Page:
         page.parts = [("key", body), ("versions", NOTHING)]
         return page
     page.document = key_document(key, found, shown=bool(show), secrets=show == "secrets")
-    page.parts = [
-        ("key", key_view(cluster, key, found, show, changes=visit.changes)),
-        ("versions", versions_view(cluster, key, found, show, changes=visit.changes)),
-    ]
+    changes = visit.changes and not is_alone
+    value = key_view(cluster, key, found, show, changes=changes)
+    versions = NOTHING if is_alone else versions_view(cluster, key, found, show, changes=changes)
+    page.parts = [("key", joined([outdated_notice(cluster), value])), ("versions", versions)]
     return page
 
 

@@ -69,7 +69,7 @@ def outdated_notice(cluster: WatchedCluster) -> Html | None:
     """The list is made of serializable reads, which a member also answers alone."""
     if cluster.status is None or cluster.status.quorum.holds:
         return None
-    return notice("warn", "Without quorum, these keys are a member's own copy. It may be outdated.")
+    return notice("warn", "Without quorum, this is a member's own copy. It may be outdated.")
 
 
 async def sizes_of(visit: Visit, level: Level, asked: tuple[bytes, bytes, bytes]) -> Sizes:
