@@ -377,6 +377,6 @@ async def test_a_release_that_the_table_lacks_can_be_checked_as_advised(folder, 
     async with lone(replace(real, etcd=copy), tmp_path) as cluster:
         await ready(cluster)
         (command,) = doctor(folder, "--endpoints", cluster.endpoints[0])["VER-006"]["commands"]
-        assert "--deep" in command["argv"]
-        assert folder.run(*command["argv"][1:]).out.startswith("✓")
+        said = folder.run(*command["argv"][1:]).out
+        assert said.startswith("✓") and "Also checked: a write and all keys." in said
     copy.unlink()

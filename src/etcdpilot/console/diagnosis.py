@@ -54,6 +54,8 @@ def paths_document(member: MemberEvidence) -> dict[str, Any]:
 def diagnosis_text(diagnosis: Diagnosis) -> str:
     parts = [headline(diagnosis)]
     parts += [finding_text(each) for each in diagnosis.findings]
+    if deep := deep_checks(diagnosis):
+        parts.append(f"Also checked: {' and '.join(deep)}.")
     if diagnosis.unchecked:
         parts.append(
             "\n".join(["Not checked:", *(f"  {clean(shown(e))}" for e in diagnosis.unchecked)])
@@ -61,6 +63,13 @@ def diagnosis_text(diagnosis: Diagnosis) -> str:
     if diagnosis.findings:
         parts.append(more_about(tuple(dict.fromkeys(each.rule for each in diagnosis.findings))[:1]))
     return "\n\n".join(parts)
+
+
+def deep_checks(diagnosis: Diagnosis) -> list[str]:
+    """What `--deep` has added."""
+    write, contents = diagnosis.evidence.write, diagnosis.evidence.contents
+    found = ["a write"] if write is not None and write.checked else []
+    return [*found, "all keys"] if isinstance(contents, Known) else found
 
 
 def headline(diagnosis: Diagnosis) -> str:
