@@ -34,6 +34,19 @@ def test_a_cluster_never_has_two_rounds_and_a_change_during_one_is_not_lost():
     assert agenda.start(100) == [key]
 
 
+def test_idle_clusters_take_turns_and_hold_up_no_other():
+    agenda = agenda_of(4)
+    a, b, c, d = agenda.start(0)
+    for key in (a, b, c, d):
+        agenda.finish(key, SETTLED, 1)
+    assert (agenda.start(100), agenda.start(101)) == ([a], [])
+    agenda.wake(d, 101)
+    assert agenda.start(101) == [d]
+    agenda.finish(a, SETTLED, 102)
+    assert agenda.start(102) == [b]
+    assert agenda.start(102 + WAITS_AFTER) == [c]
+
+
 def test_a_resource_that_is_created_again_waits_for_the_round_of_the_deleted_one():
     agenda = agenda_of(1)
     (key,) = agenda.start(0)

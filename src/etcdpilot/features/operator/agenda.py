@@ -48,6 +48,7 @@ class AgendaEntry:
     retry: float = FIRST_RETRY
     cost: float = 0.0  # of its last round that had nothing to do
     is_urgent: bool = False  # something has happened, so it goes before mere timers
+    is_idle: bool = False  # its last round has left nothing to do, and nothing has happened since
     is_deleted: bool = False
 
 
@@ -64,7 +65,7 @@ class Agenda:
     def wake(self, key: str, when: float, *, anew: bool = False) -> None:
         """`anew`: a person has changed the resource, so earlier failures say nothing."""
         if entry := self.entries.get(key):
-            entry.due, entry.is_urgent = min(entry.due, when), True
+            entry.due, entry.is_urgent, entry.is_idle = min(entry.due, when), True, False
             entry.retry = FIRST_RETRY if anew else entry.retry
 
     def forget(self, key: str) -> None:
@@ -83,6 +84,9 @@ class Agenda:
             for key, entry in self.entries.items()
             if entry.began is None and entry.due <= now
         )
+        idle = [key for *_, key in due if self.entries[key].is_idle]
+        waiting = set(idle[self._room_for_idle(now) :])
+        due = [each for each in due if each[2] not in waiting]
         unhurried = BUSY - sum(now - began < HANGS_AFTER for began in running)
         starting = [
             key
@@ -94,9 +98,14 @@ class Agenda:
             entry.began, entry.due, entry.is_urgent = now, inf, False
         return starting
 
+    def _room_for_idle(self, now: float) -> int:
+        """Idle clusters take turns, because each round needs the memory of a process."""
+        running = (x.began for x in self.entries.values() if x.is_idle and x.began is not None)
+        return 0 if any(now - began < WAITS_AFTER for began in running) else 1
+
     def finish(self, key: str, result: RoundResult, now: float) -> None:
         entry = self.entries[key]
-        entry.began = None
+        entry.began, entry.is_idle = None, result.settled and not entry.is_urgent
         if entry.is_deleted:
             del self.entries[key]
             return
