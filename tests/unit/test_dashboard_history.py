@@ -109,6 +109,17 @@ def test_events_and_readings_survive_a_restart_and_the_pause_is_named(path: Path
     assert path.stat().st_mode & 0o077 == 0 == path.parent.stat().st_mode & 0o077
 
 
+async def test_a_slow_look_does_not_date_a_recovery_before_its_cause(path: Path) -> None:
+    writer, now = HistoryWriter(StoredHistory(path)), time.time()
+    writer.saw(status(NAMES[1:], None), now - 9)
+    writer.did("keys", "the repair")
+    writer.saw(status(), now - 5)
+    await writer.flush()
+    events = story(writer.history)
+    assert events[-1].startswith("The quorum is back")
+    assert events.index("the repair") == 1 + next(i for i, x in enumerate(events) if "lost" in x)
+
+
 def test_two_dashboards_record_each_event_and_reading_once(path: Path) -> None:
     one, other = StoredHistory(path), StoredHistory(path)
     for at, history, sight in (

@@ -42,7 +42,11 @@ class HistoryWriter:
     _woken: asyncio.Event = field(default_factory=asyncio.Event)
 
     def saw(self, status: Status, began: float) -> None:
-        self._note(sight_of(status, self.sight), began)
+        """A look waits for members that have failed. So a failure is as old as its beginning, but
+        a recovery may be as new as its end."""
+        before, sight = self.sight, sight_of(status, self.sight)
+        has_recovered = before is not None and working(sight) > working(before)
+        self._note(sight, time.time() if has_recovered else began)
 
     def failed(self, why: str) -> None:
         self._note(replace(self.sight or ClusterSight(), problem=why), time.time())
@@ -101,6 +105,10 @@ class HistoryWriter:
     async def flush(self) -> None:
         while self._waiting:
             await asyncio.to_thread(self._waiting.popleft())
+
+
+def working(sight: ClusterSight) -> int:
+    return sum(each.state == "voting" for each in sight.members)
 
 
 async def with_quiet_reads(sample: TopSample, connection: ClusterConnection) -> TopSample:
