@@ -60,8 +60,8 @@ def main() -> int:
                 },
             )
     report.limit("idle operator, processor", percent, PERCENT, "% of a core")
-    report.limit("idle operator, memory", mean(megabytes), MEGABYTES, "MB")
-    report.figure("idle operator, highest memory", f"{max(megabytes):.0f} MB")
+    report.limit("idle operator, highest memory", max(megabytes), MEGABYTES, "MB")
+    report.figure("idle operator, mean memory", f"{mean(megabytes):.0f} MB")
     work = "a changed spec while another cluster hangs"
     report.ratio(work, times["hanging"], times["usual"], "while none hangs", DELAY)
     return report.exit_code
