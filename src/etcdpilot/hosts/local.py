@@ -398,15 +398,16 @@ def write_beside(file: FileToWrite) -> None:
 def is_taken(port: int) -> bool:
     """Whether a process listens on this port of a loopback address."""
     for family, address in ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")):
-        with socket.socket(family, socket.SOCK_STREAM) as probe:
-            probe.settimeout(0.2)
-            try:
+        try:
+            with socket.socket(family, socket.SOCK_STREAM) as probe:
+                probe.settimeout(0.2)
                 probe.connect((address, port))
-            except OSError:
-                continue
-            # A connection to a free port can connect to itself, if the kernel chooses this port for
-            # it.
-            return bool(probe.getsockname() != probe.getpeername())
+                # A connection to a free port can connect to itself, if the kernel chooses this
+                # port for it. The peer is not asked for: it may have reset the connection by now.
+                if probe.getsockname()[:2] != (address, port):
+                    return True
+        except OSError:  # nothing listens, or the kernel has no IPv6
+            continue
     return False
 
 
