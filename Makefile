@@ -31,12 +31,22 @@ test-unit: $(STAMP)     ## test without etcd, within a minute
 
 # Tests with real members often wait, so three files at a time keep two processors busy.
 # Tests on hosts run separately, because a thread that has entered the network of a host stays in it.
-# Those on Kubernetes share a cluster, which a failed test may leave broken.
+# Those on Kubernetes leave a processor idle, so the tests without etcd run beside them.
+WITHOUT_ETCD := tests/scenarios tests/simulation tests/unit
+.PHONY: test-kubernetes test-without-etcd
+
 test-all: $(STAMP) lab  ## run all tests, as root also those on real hosts; takes most of an hour
-	@$(PYTEST) -n 3 $(WITHOUT_HOSTS) && \
-	$(PYTEST) -n 3 tests/hosts && \
-	$(PYTEST) --exitfirst tests/kubernetes --ignore tests/kubernetes/pods && \
-	$(PYTEST) tests/kubernetes/pods
+	@$(PYTEST) -n 3 --durations 15 $(WITHOUT_HOSTS) $(addprefix --ignore ,$(WITHOUT_ETCD))
+	@$(PYTEST) -n 3 --durations 15 tests/hosts
+	@$(MAKE) --no-print-directory -j 2 test-kubernetes test-without-etcd
+
+# These share a cluster, which a failed test may leave broken.
+test-kubernetes: $(STAMP)
+	@$(PYTEST) --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
+	@$(PYTEST) tests/kubernetes/pods
+
+test-without-etcd: $(STAMP)
+	@$(PYTEST) $(WITHOUT_ETCD)
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
 # hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if test hosts are not possible.
