@@ -5,6 +5,7 @@ import json
 from dataclasses import replace
 
 from lab.probes import until
+from tests.extent import only_long
 from tests.hosts.foreign_layouts import ALLBLUE, KUBEADM, build, write
 from tests.hosts.site import Site
 from tests.hosts.test_adopting import ETCD, OLD, adopted
@@ -22,6 +23,7 @@ def findings(site):
     return json.loads(site.run("doctor", "-o", "json", code=1).stdout)["findings"]
 
 
+@only_long
 def test_expired_certificates_of_adopted_members_are_named_and_rescued(three_hosts, tmp_path):
     hosts, paths = three_hosts.hosts, [path for path, _ in ALLBLUE.certificates]
     build(hosts, ALLBLUE, ETCD[OLD])

@@ -13,7 +13,7 @@ from lab import Lab
 from lab.forking import ETCDPILOT
 from lab.host import Host
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import only_long
 from tests.hosts import patroni
 from tests.hosts.site import Site
 from tests.patroni import why_not
@@ -55,8 +55,12 @@ def running(lab: Lab, folder: Path, members: Sequence[Host]) -> Site:
 
 
 @pytest.mark.timeout(900)
-def test_patroni_keeps_its_primary_and_etcd_when_all_members_move(lab: Lab, tmp_path: Path) -> None:
-    lab.clean(6 if LONG else 4)
+@only_long
+@pytest.mark.parametrize("members", [1, 3])
+def test_patroni_keeps_its_primary_and_etcd_when_all_members_move(
+    members: int, lab: Lab, tmp_path: Path
+) -> None:
+    lab.clean(members + 3)
     old, new = lab.hosts[:-3], lab.hosts[-3:]
     primary, replica = nodes = lab.hosts[:2]
     site = running(lab, tmp_path, old)
@@ -80,12 +84,12 @@ def test_patroni_keeps_its_primary_and_etcd_when_all_members_move(lab: Lab, tmp_
     until(lambda: all(patroni.ask(node, "show work_mem") == "7MB" for node in nodes), 60)
     assert [patroni.ask(node, LIFE) for node in nodes] == lives
     assert site.has_nothing_to_do()
-    if LONG:
+    if members == 3:
         site.run("pki", "rotate-ca", "--yes", timeout=600)
         assert [patroni.ask(node, LIFE) for node in nodes] == lives
 
 
-@pytest.mark.skipif(not LONG, reason="waits for three minutes: only with ETCDPILOT_LONG=1")
+@only_long
 @pytest.mark.timeout(900)
 def test_the_failover_stays_paused_while_the_primary_has_no_patroni(
     three_hosts: Lab, tmp_path: Path

@@ -8,14 +8,15 @@ import pytest
 
 from lab import Lab
 from lab.probes import until
-from tests.extent import LONG
+from tests.extent import only_long
 from tests.hosts.foreign_layouts import ALLBLUE, build
 from tests.hosts.site import Site
 from tests.hosts.test_adopting import ETCD, OLD, adopted
 
 
-@pytest.mark.parametrize("origin", ["built", "adopted"] if LONG else ["built"])
-@pytest.mark.parametrize("other", ["removed", "waits"] if LONG else ["removed"])
+@only_long
+@pytest.mark.parametrize("origin", ["built", "adopted"])
+@pytest.mark.parametrize("other", ["removed", "waits"])
 def test_apply_stops_an_old_majority_also_on_a_host_that_has_left_the_cluster_file(
     origin: str, other: str, three_hosts: Lab, tmp_path: Path
 ) -> None:
