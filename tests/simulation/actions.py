@@ -1,6 +1,5 @@
 """What each drawn action means in the present state: a command line, an edit, or a fault."""
 
-import os
 import re
 import shlex
 
@@ -204,7 +203,7 @@ def encrypt(user, pick):
         backup["encrypt-to"] = [public_key_of(key.read_text())]
         if pick % 2:
             backup["copy"] = f"file://{site.home}/copies"
-    os.environ["ETCDPILOT_DECRYPT_WITH"] = str(key)
+    site.export_key(key)
     user.say(f"sets backup to {backup}")
     if signers := re.search(r"signed-by: \[(.*)\]", user.type("backup save").text):
         with site.editing() as document:

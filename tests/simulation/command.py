@@ -54,11 +54,11 @@ def run_share(draw, seeds):
     return counts, failures, time.process_time() - began
 
 
-def shrunk_story(draw, seed):
+def shrunk_story(draw, seed, *, shrinks=True):
     with open_site() as site:
         sequence = draw(seed)
         run = live(site, sequence)
-        if run.ending == FAILED:
+        if shrinks and run.ending == FAILED:
             sequence, run = shrink(site, sequence, run)
         return f"{story(seed, sequence, run)}\nending: {run.ending}", run.ending
 
@@ -82,7 +82,7 @@ def command(options):
     draw = partial(drawing.draw, only_pods=options.pods, second=options.second_machine)
     draw = partial(draw_protected, draw) if options.protected else draw
     if options.runs == 1:
-        text, ending = shrunk_story(draw, options.seed)
+        text, ending = shrunk_story(draw, options.seed, shrinks=options.shrink > 0)
         print(text)
         return int(ending == FAILED)
     seeds = range(options.seed, options.seed + options.runs)

@@ -17,7 +17,7 @@ from tests.simulation.user import Failure, User
 MOST_COMMANDS = 25  # of the advice, at the end
 HEALTHY, FAILED = "healthy", "FAILED"
 ERROR = re.compile(r"^✗ (.*)", re.M)
-ACHIEVED = re.compile(r"✓ \[|^The state (from|is in|has the) |^Imported: ", re.M)
+ACHIEVED = re.compile(r"✓ \[|^The state (from|is in|has the) |^Imported: |its hosts are free", re.M)
 VARYING = re.compile(r"etcd-\d+|\b[0-9a-f]{12,}\b|\d[\d.]*")
 
 
@@ -168,6 +168,7 @@ def progress(user):
     world = user.world
     return (
         user.site.file.read_text(),
+        frozenset(x.words for x in user.results if x.code == 0 and "--allow-revert" in x.words),
         sum(each.code == 0 and bool(ACHIEVED.search(each.text)) for each in user.results),
         tuple(
             (each.pid, each.store.is_full, *each.store.members.values()) for each in world.processes

@@ -1,6 +1,5 @@
 """Sequences with a shared state: machines take turns, and the store fails."""
 
-import os
 import random
 import shutil
 from contextlib import suppress
@@ -62,7 +61,7 @@ def edit_keys(user, pick):
     site, key = user.site, user.site.home / "team.key"
     if not key.exists():
         key.write_text(new_identity())
-    os.environ["ETCDPILOT_DECRYPT_WITH"] = str(key)
+    site.export_key(key)
     keys = [public_key_of(key.read_text()), *[public_key_of(new_identity())] * (pick % 2)]
     with site.editing() as document:
         section = {"store": str(store_of(site)), "encrypt-to": keys}

@@ -104,6 +104,11 @@ class Site:
     def lose_local_state(self):
         shutil.rmtree(self.state, ignore_errors=True)
 
+    def export_key(self, key):
+        """The keys of the backups and of a shared state are in the same variable."""
+        keys = [*os.environ.get("ETCDPILOT_DECRYPT_WITH", "").split(os.pathsep), str(key)]
+        os.environ["ETCDPILOT_DECRYPT_WITH"] = os.pathsep.join(dict.fromkeys(filter(None, keys)))
+
     def password_of(self, user):
         return (StateFolder(self.state).store.read(f"passwords/{user}") or b"").decode().strip()
 
