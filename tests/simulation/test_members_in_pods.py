@@ -107,3 +107,21 @@ def test_commands_for_hosts_refuse_and_say_why(begin, command):
     assert result.code in (2, 3)
     assert "pods" in result.text.splitlines()[0]
     assert user.site.read() == file
+
+
+@pytest.mark.parametrize("command", ["apply", "doctor"])
+def test_the_only_member_on_a_lost_node_comes_back_from_a_backup(begin, command):
+    user = begin(in_pods=True, members=1)
+    assert user.type("backup save").code == 0
+    fault(user, "lose", 0)
+    user.world.pass_time(60)
+    advice = user.type(command).text
+    assert "add a second member" in advice and "member replace" not in advice, advice
+    with user.site.editing() as document:
+        document["members"] = 2
+    for each in ("restore latest --lost etcd-0", "member remove etcd-0"):
+        assert f"etcdpilot {each}" in advice
+        result = user.type(each)
+        assert result.code == 0, result.text
+    require_settled(user)
+    assert set(voters(user)) == {"etcd-1"}

@@ -59,7 +59,7 @@ def all_down(evidence: ClusterEvidence) -> Finding:
     todo = {}
     for member in evidence.members:
         why, todo[member.name] = why_down(member, evidence)
-        by_reason[why.lstrip(":,. ")].append(member.name)
+        by_reason[why.removeprefix(", and").lstrip(":,. ")].append(member.name)
     reasons = "; ".join(f"{listed(tuple(names))}: {why}" for why, names in by_reason.items())
     return Finding(
         "CLU-022",

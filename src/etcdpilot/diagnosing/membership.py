@@ -28,6 +28,7 @@ from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.lost_nodes import for_lost_node
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.standing import Port, Standing, described
@@ -128,6 +129,8 @@ def for_silent_machine(member: MemberEvidence, evidence: ClusterEvidence) -> Adv
     if len(evidence.members) > 1:
         replace = Command("member replace {} HOST", member.name)
         return "Start the machine. If it is gone for good: " + replace
+    if evidence.pods is not None:
+        return for_lost_node(member.name, is_alone=True)
     return Remedy(  # nobody could give its data to a replacement
         "Start the machine. If it has a new address:",
         Command("member update {} HOST", member.name),

@@ -189,7 +189,7 @@ def staying(wanted: ClusterSpec, lost: tuple[str, ...]) -> tuple[Restored, ...]:
     if not found:
         raise SpecError(
             "No member would be left to restore.",
-            remedy="Add hosts that can be reached to the cluster file.",
+            remedy="Add a member that can be reached to the cluster file, and repeat the command.",
         )
     return found
 
