@@ -125,3 +125,14 @@ def test_the_only_member_on_a_lost_node_comes_back_from_a_backup(begin, command)
         assert result.code == 0, result.text
     require_settled(user)
     assert set(voters(user)) == {"etcd-1"}
+
+
+@pytest.mark.parametrize(("in_pods", "host"), [(True, ""), (False, " 192.0.2.13")])
+def test_a_removal_says_how_to_add_only_the_names_that_the_user_gave(begin, in_pods, host):
+    user = begin(in_pods=in_pods)
+    adding = f"member add etcd-3{host} --extra-name db.example.com"
+    assert user.type(adding).code == 0
+    assert user.type("member remove etcd-3").text.endswith(f"etcdpilot {adding}\n")
+    assert user.type(adding).code == 0
+    removed = user.type("member remove etcd-1")
+    assert removed.code == 0 and "extra names" not in removed.text, removed.text

@@ -169,7 +169,9 @@ def remove(call: Invocation, name: str) -> None:
     from etcdpilot.workflows import members
 
     chosen, name = choose_member(call, name)
-    before = chosen.wanted.members if isinstance(chosen, SelectedCluster) else ()
+    again = (
+        members.adding_again(chosen.wanted, name) if isinstance(chosen, SelectedCluster) else None
+    )
     if isinstance(chosen, SelectedCluster) and chosen.wanted.abilities.follows_manager:
         maintain(call, chosen, members.dismiss(name))
         say(chosen.wanted.manager.after_removal(name))
@@ -177,9 +179,7 @@ def remove(call: Invocation, name: str) -> None:
     manager = chosen.manager if isinstance(chosen, ExternalCluster) else PLAIN
     left_to_do = partial(texts.removed_text, name, manager=manager)
     change_members(call, chosen, members.remove(name), left_to_do, (name,))
-    old = next((each for each in before if each.name == name), None)
-    if old is not None and old.extra_names and call.prints_text:
-        again = Command("member add {} {}", name, old.host).option("--extra-name", *old.extra_names)
+    if again is not None and call.prints_text:
         say(Remedy("Its certificates had extra names. To add it again with them:", again))
 
 

@@ -49,8 +49,7 @@ def use_pods(file: schema.ClusterFile, document: Document, folder: str) -> None:
             member[f"listen_{side}_urls"] = [f"{scheme}://0.0.0.0:{port}"]
             member[f"advertise_{side}_urls"] = [f"{scheme}://{host}:{port}"]
         if not document["tls"]["given"]:  # others decide on the names in theirs
-            own = (f"{host}.{pods.cluster_domain}", *pods.client_names(file.name))
-            member["extra_names"] = [*member["extra_names"], *own]
+            member["extra_names"] = [*member["extra_names"], *pods.implied_names(file.name, host)]
 
 
 def pod_options(document: Document, version: Version | None, given: dict[str, str]) -> Document:

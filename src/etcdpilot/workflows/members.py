@@ -92,6 +92,20 @@ def require_chosen_hosts(wanted: ClusterSpec, instead: Command) -> None:
         )
 
 
+def adding_again(wanted: ClusterSpec, name: str) -> Command | None:
+    """None if the user has given this member no extra names, which its removal would forget."""
+    member = next((each for each in wanted.members if each.name == name), None)
+    if member is None:
+        return None
+    implied = wanted.pods.implied_names(wanted.name, member.host) if wanted.pods else ()
+    names = [each for each in member.extra_names if each not in implied]
+    if not names:
+        return None
+    if wanted.pods:
+        return Command("member add {}", name).option("--extra-name", *names)
+    return Command("member add {} {}", name, member.host).option("--extra-name", *names)
+
+
 def remove(name: str) -> Change:
     """The member leaves the cluster and the file. Its data is renamed, not deleted."""
 

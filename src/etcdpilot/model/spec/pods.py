@@ -96,6 +96,10 @@ class PodsSpec:
         parts = (client_service(cluster), self.namespace, "svc", self.cluster_domain)
         return tuple(".".join(parts[:length]) for length in range(1, len(parts) + 1))
 
+    def implied_names(self, cluster: str, host: str) -> tuple[str, ...]:
+        """The SANs that a member gets besides its host, without a line in the cluster file."""
+        return (f"{host}.{self.cluster_domain}", *self.client_names(cluster))
+
     def client_url(self, cluster: str, encrypted: bool) -> str:
         scheme = "https" if encrypted else "http"
         return f"{scheme}://{client_service(cluster)}.{self.namespace}.svc:{CLIENT_PORT}"
