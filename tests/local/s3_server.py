@@ -105,6 +105,7 @@ def s3_server(folder: Path, address: str = "127.0.0.1") -> Iterator[S3Server]:
         arguments += [f"-{name}.port={port}", f"-{name}.port.grpc={inner}"]
     arguments += ["-master.volumeSizeLimitMB=512", "-volume.max=20", "-s3.port.iceberg=0"]
     arguments += ["-s3.port.lance=0"]  # its default is the same for all servers
+    arguments += ["-master.telemetry=false"]  # by default it sends statistics to its makers
     environment = {key: value for key, value in os.environ.items() if not key.startswith("AWS_")}
     with (folder / "weed.log").open("wb") as log:
         process = subprocess.Popen(
