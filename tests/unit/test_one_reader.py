@@ -114,7 +114,7 @@ def lines_of(saved, kind=EXPORT_LINE):
 @pytest.mark.parametrize(
     ("saved", "cause", "cure"),
     [
-        (gzip.compress(b"a"), "gzip", "gunzip"),
+        (gzip.compress(b"a", mtime=0), "gzip", "gunzip"),
         (b"PK\x03\x04rest", "zip archive", "plain text"),
         ("first\n# Müller\n".encode("latin-1"), "line 2 is not UTF-8", "UTF-8"),
         (b"text\n" + "more".encode("utf-16-le"), "zero bytes", "UTF-8"),
