@@ -156,8 +156,28 @@ format: $(STAMP)        ## correct the style of the code
 # With --require-hashes, pip installs exactly the releases in a lock file, and compares their hashes.
 INSTALL := -m pip install --quiet --disable-pip-version-check
 
+NEW_ENOUGH := -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null
+
+# With an older Python, pip would search for minutes, and then blame a dependency.
+define REQUIRE_PYTHON
+$(PYTHON) $(NEW_ENOUGH) || { \
+  present=$$($(PYTHON) --version 2>&1) || present="not installed"; \
+  echo "etcdpilot needs Python 3.11 or newer, but $(PYTHON) is $$present."; \
+  for newer in python3.14 python3.13 python3.12 python3.11; do \
+    $$newer $(NEW_ENOUGH) && { echo "Run: make $(MAKECMDGOALS) PYTHON=$$newer"; exit 1; }; \
+  done; \
+  echo "Install it, for example with 'dnf install python3.11' or 'apt install python3.11-venv'."; \
+  echo "Then run: make $(MAKECMDGOALS) PYTHON=python3.11"; \
+  exit 1; \
+} >&2
+endef
+
+# An environment of an older Python, or one whose creation has failed, is made again.
 $(STAMP): pyproject.toml requirements/dev.txt
-	@test -d $(VENV) || $(PYTHON) -m venv $(VENV)
+	@$(BIN)/python $(NEW_ENOUGH) && test -x $(BIN)/pip || { \
+	  $(REQUIRE_PYTHON); \
+	  $(PYTHON) -m venv $(if $(wildcard $(VENV)/pyvenv.cfg),--clear) $(VENV); \
+	}
 	@echo "setting up $(VENV) (once)"
 	@PYTHONDONTWRITEBYTECODE= $(BIN)/python $(INSTALL) --require-hashes -r requirements/dev.txt
 	@PYTHONDONTWRITEBYTECODE= $(BIN)/python $(INSTALL) --no-deps --no-build-isolation -e .
@@ -170,6 +190,7 @@ COMPILE   := UV_CUSTOM_COMPILE_COMMAND="make lock" $(LOCK_VENV)/bin/uv pip compi
 	--universal --python-version 3.11 --generate-hashes --no-emit-index-url $(if $(UPGRADE),--upgrade)
 
 lock:                   ## write the lock files; UPGRADE=yes takes the newest releases
+	@$(REQUIRE_PYTHON)
 	@$(PYTHON) -m venv $(LOCK_VENV)
 	@$(LOCK_VENV)/bin/python $(INSTALL) uv
 	@$(COMPILE) --extra kubernetes --extra local --extra notify --extra s3 --extra web --group dev pyproject.toml -o requirements/dev.txt
@@ -184,6 +205,7 @@ LATEST_VENV := .latest-venv
 
 test-latest:            ## run all tests with the newest releases of all dependencies
 	@rm -rf $(LATEST_VENV)
+	@$(REQUIRE_PYTHON)
 	@$(PYTHON) -m venv $(LATEST_VENV)
 	@$(LATEST_VENV)/bin/python $(INSTALL) --upgrade 'pip>=25.1'
 	@PYTHONDONTWRITEBYTECODE= $(LATEST_VENV)/bin/python $(INSTALL) -e '.[kubernetes,local,s3,web]' --group dev
@@ -198,6 +220,7 @@ test-latest:            ## run all tests with the newest releases of all depende
 PROTO_VENV := .proto-venv
 
 proto:                  ## generate etcd_pb2.py and etcd_pb2.pyi from etcd.proto
+	@$(REQUIRE_PYTHON)
 	@$(PYTHON) -m venv $(PROTO_VENV)
 	@$(PROTO_VENV)/bin/python $(INSTALL) --require-hashes -r requirements/proto.txt
 	@$(PROTO_VENV)/bin/python -m grpc_tools.protoc -I src --python_out=src --pyi_out=src etcdpilot/etcd/etcd.proto
