@@ -12,12 +12,14 @@ from hypothesis import HealthCheck, settings
 
 from lab import forking
 from tests.etcd_versions import usual_etcd
-from tests.extent import QUICK, examples
+from tests.extent import LONG, QUICK, examples
 
 # No time limit for an example: on a busy machine, a slow one does not mean that the code is slow.
+# Only `make faults` draws new examples, so that a commit that has passed once passes again.
 settings.register_profile(
     "etcdpilot",
     deadline=None,
+    derandomize=not LONG,
     max_examples=examples(100),
     suppress_health_check=[HealthCheck.too_slow],
 )
