@@ -28,7 +28,7 @@ from etcdpilot.etcd.channels import Tls
 from lab.readiness import browser
 from tests.dashboard_history import fill_history
 from tests.local.changing import Cluster
-from tests.local.dashboard_server import Server
+from tests.local.dashboard_server import ONLY_LOOPBACK, Server
 
 PAGE, CHANGE = 6.5, 20
 LONGEST_PAGE = 300  # milliseconds
@@ -102,7 +102,7 @@ def opened(server: Server) -> Iterator[Callable[[str], Any]]:
         return
     playwright = import_module("playwright.sync_api")  # `make lab` installs it
     with playwright.sync_playwright() as driver:
-        started = driver.chromium.launch(executable_path=program, args=["--no-sandbox"])
+        started = driver.chromium.launch(executable_path=program, args=[ONLY_LOOPBACK])
         page = started.new_page()
         page.goto(server.new_link())
         page.wait_for_url("**/")

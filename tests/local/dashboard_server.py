@@ -20,6 +20,8 @@ from lab.readiness import browser
 from tests.local.changing import Cluster
 
 PATIENCE = 60.0
+# Chromium looks up hosts of its makers at each start, even without background networking.
+ONLY_LOOPBACK = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"
 
 
 class Server:
@@ -103,7 +105,7 @@ def chromium_at(server: Server) -> Iterator[Any]:
     if program is None:
         pytest.skip("no Chromium on this machine; lab/prepare installs it")
     with playwright.sync_playwright() as driver:
-        started = driver.chromium.launch(executable_path=program, args=["--no-sandbox"])
+        started = driver.chromium.launch(executable_path=program, args=[ONLY_LOOPBACK])
         found = started.new_page(viewport={"width": 1440, "height": 900})
         found.set_default_timeout(PATIENCE * 1000)
         playwright.expect.set_options(timeout=PATIENCE * 1000)
