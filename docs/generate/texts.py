@@ -94,4 +94,4 @@ TROUBLESHOOTING = """# Messages in etcd's log
 In an outage, [start with `doctor`](../guide/outage.md). For a code such as `[I2]`, see [Codes in messages](codes.md).
 
 If a member does not start, `etcdpilot apply` looks for these lines in its log, and names the cause. To read the log yourself,
-run `journalctl -u etcd` on the host. For a local cluster, it is `.etcdpilot/NAME/members/MEMBER/etcd.log`."""
+run `etcdpilot logs MEMBER`."""
