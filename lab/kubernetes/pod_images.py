@@ -84,7 +84,7 @@ def of_etcd(folder: Path, *, with_shell: bool = False) -> PodImage:
         f"usr/local/bin/{each.name}": each for each in folder.glob("etcd*")
     }
     if with_shell:
-        tools = ("sh", "cat", "sleep", "mkdir", "gzip")
+        tools = ("sh", "cat", "sleep", "mkdir", "gzip", "tar")
         files |= {f"bin/{name}": Path("/bin", name) for name in tools}
     files |= _libraries(each for each in files.values() if isinstance(each, Path))
     layer = PackedLayer({**files, "etc/passwd": _USERS})

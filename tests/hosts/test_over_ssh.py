@@ -202,7 +202,7 @@ def test_a_full_disk_and_the_certificate_of_an_embedded_api_server_are_seen(thre
 
     found = {each["rule"]: each for each in problems_over_ssh(site, hosts)}
     assert client in found["TLS-001"]["what"] and "DATA-012" in found
-    assert lines_of(found["TLS-001"]) == ["systemctl restart k0scontroller"]
+    assert lines_of(found["TLS-001"])[-1] == "systemctl restart k0scontroller"
 
 
 @only_long

@@ -197,7 +197,7 @@ def test_k0s_is_asked_on_its_loopback_address_and_known_by_its_peer_address(foun
             "/k/pki/etcd/peer.crt": certificate("10.0.0.5", "10.0.0.5"),
         }
     )
-    assert (etcd.name, etcd.data, etcd.manager) == ("one", "/k/etcd", K0s())
+    assert (etcd.name, etcd.data, etcd.manager) == ("one", "/k/etcd", K0s(data="/k"))
     assert distinct_url(etcd, [etcd]) == "https://10.0.0.5:2379"
     assert routes_to([etcd])["10.0.0.5", 2379].grpc == ("127.0.0.1", 2379)
 
@@ -236,7 +236,7 @@ def test_no_learner_is_advised_where_members_join_through_their_manager(manager)
         "If it is gone: " + Command("member replace n3") + ".", Command("member add NAME HOST")
     )
     verbs = {each.verb for each in manager.corrected(advice).commands}
-    assert verbs <= {"", "member remove"} and PLAIN.corrected(advice) == advice
+    assert verbs <= {"", "backup save", "member remove"} and PLAIN.corrected(advice) == advice
 
 
 @pytest.mark.parametrize("manager", MANAGERS, ids=lambda each: each.name)

@@ -28,7 +28,9 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
         "plan": members,
         "apply": members,
         "up": Remedy("Start etcd on its hosts, for example with:", manager.start),
-        "down": Remedy("Stop etcd on its hosts, for example with:", manager.stop),
+        "down": manager.with_caveat(
+            Remedy("Stop etcd on its hosts, for example with:", manager.stop)
+        ),
         "restart": Remedy("To restart etcd:", manager.rolling_restart),
         "upgrade": manager.upgrade,
         "restore": manager.restoring,

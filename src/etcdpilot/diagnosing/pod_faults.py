@@ -10,17 +10,24 @@ from datetime import timedelta
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
-from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy
+from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, mention
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.pods import PodCondition, PodReport, PodsEvidence
-from etcdpilot.model.reports.starts import Crash
+from etcdpilot.model.reports.starts import Crash, StartFault
+from etcdpilot.model.spec.pod_manager import OLDER_CLAIM, InPods
 from etcdpilot.model.units import size
 
 RECENTLY = timedelta(days=1)
 MIB = 2**20
 IN_CHART = "If a chart has made it, change its values too."
+OF_IDENTITY = (
+    StartFault.UNKNOWN,
+    StartFault.OTHER_CLUSTER,
+    StartFault.MEMBER_LIST,
+    StartFault.NOT_ADDED,
+)
 FROM_HERE, NOT_A_MEMBER = "CLU-018", "CLU-023"
 
 
@@ -123,6 +130,8 @@ class PodAdviser:
             )
             what = f"etcd in the pod {pod.name} was killed for lack of memory (OOMKilled): {limit}."
             return self.finding("POD-005", what, self.more_memory, restarts)
+        if signs := "; ".join(self.signs_of_separate_history()):
+            return self.separate_history(signs)
         if not is_down and (pod.restarts < MANY_RESTARTS or (self.works and not self.crash)):
             return None
         how = f"it ends with code {end.code}"
@@ -135,6 +144,37 @@ class PodAdviser:
         return self.finding("POD-004", f"The pod {pod.name} {state}: {sentence}.", self.repair, why)
 
     @property
+    def manager(self) -> InPods:
+        manager = self.evidence.manager
+        return manager if isinstance(manager, InPods) else InPods(kubectl=self.pods.kubectl)
+
+    def signs_of_separate_history(self) -> Iterator[str]:
+        """Name what suggests that the others have formed their quorum without this pod's data."""
+        fault = self.crash.fault if self.crash else StartFault.UNKNOWN
+        has_other_cause = not fault.spoils_data and fault not in OF_IDENTITY
+        if self.works or has_other_cause or not quorum_of(self.evidence).holds:
+            return
+        volume = self.manager.volume_of(self.pod.name)
+        if volume and volume.is_older:
+            yield OLDER_CLAIM
+        if self.pod.is_stranger or fault is StartFault.FOREIGN_DATA:
+            yield "the others do not know its member ID or its cluster ID"
+        if not self.has_run and fault is not StartFault.REMOVED:
+            yield "their member list does not show that it has ever started"
+
+    def separate_history(self, signs: str) -> Finding:
+        line = self.crash.line if self.crash else self.pod.last_line
+        return self.finding(
+            "POD-004",
+            f"The pod {self.pod.name} is in a crash loop, and its volume may hold a separate history.",
+            Remedy(
+                self.manager.comparison(self.pod.member),
+                f"If you choose the history of the others instead, {mention('member replace')} has the steps.",
+            ),
+            f"Clients may now reach a cluster without their keys: {signs}. Its log says: {line}",
+        )
+
+    @property
     def crash(self) -> Crash | None:
         return self.pod.log.value.crash if isinstance(self.pod.log, Known) else None
 
@@ -145,7 +185,7 @@ class PodAdviser:
         log = log.plus("--previous") if pod.condition is PodCondition.RUNNING else log
         if crash and crash.fault.spoils_data and not self.works:
             if quorum_of(self.evidence).holds:
-                return self.replacement("The other members have every write. Replace this one:")
+                return self.replacement("It cannot go on with its data. To replace it:")
             return (
                 "Keep its volume: it may have the newest data. First bring the other members back."
             )
@@ -159,8 +199,10 @@ class PodAdviser:
         is_listed = self.member is not None and self.member.entry is not None
         return Remedy(
             introduction,
+            self.manager.comparison(self.pod.member),
+            "Only if you choose the history of the others instead:",
             command if is_listed else Command("member add {} HOST", self.name),
-            "Then let its pod start with an empty volume, and with the options that this prints.",
+            "Keep the old data. Let its pod start with an empty data directory, and with the options that this prints.",
         )
 
     @property

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.spec.managers import MANIFESTS, K0s, K3s, Kubeadm, Manager, Rke2
 from etcdpilot.model.state.installed import POD_LOG, InstalledMember, LogSource, MachineAccess
+from etcdpilot.observing.rancher_flags import with_flags
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
@@ -268,6 +269,7 @@ def of_rancher(
         flags.get("data-dir") or flags.get("d") or configured_data(machine, kind().program, flags)
     )
     manager = kind(unit or kind().unit, "" if data == usual else data)
+    manager = with_flags(manager, flags, host_name(machine))
     path = f"{data or usual}/{RANCHER_CONFIG}"
     log = POD_LOG if manager.has_pod else LogSource(unit=f"{manager.unit}.service")
     try:
@@ -309,7 +311,7 @@ def of_k0s(machine: MachineAccess, units: Mapping[str, str]) -> Iterator[Install
     The peer certificate is issued to the peer address."""
     unit, flags = service_of(units, "k0s", "controller")
     data = flags.get("data-dir", K0S_DATA).rstrip("/")
-    manager = K0s(unit or K0s().unit)
+    manager = K0s(unit or K0s().unit, "" if data == K0S_DATA else data)
     log = LogSource(unit=f"{manager.unit}.service")
     peer = certificate_at(machine, f"{data}/pki/etcd/peer.crt")
     if peer is None:

@@ -3,20 +3,31 @@
 from __future__ import annotations
 
 import posixpath
+import re
 
 from etcdpilot.etcd.endpoints import DEFAULT_PORT
-from etcdpilot.kube.interface import SECRET, SERVICE, STATEFUL_SET, KubeApi, KubeObject
+from etcdpilot.kube.interface import (
+    CONFIG_MAP,
+    POD,
+    SECRET,
+    SERVICE,
+    STATEFUL_SET,
+    KubeApi,
+    KubeObject,
+)
 from etcdpilot.kube.objects import items, name_of, part, selects
 from etcdpilot.kube.services import selects_pods, target_of
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.old_chart import OldChart
+from etcdpilot.model.spec.pods import CLUSTER_LABEL
+from etcdpilot.model.state.old_chart import KEEP_NAMES, OldChart
 from etcdpilot.observing.pod_access import endpoints_in
 from etcdpilot.observing.pod_groups import planned_pod
 from etcdpilot.observing.pod_settings import NamespaceValues, PodSettings, StoredValue
 from etcdpilot.rendering.pods import TOKEN_PATH, labels_of, pods_of, token_secret
 
-SYNCING = {"argocd.argoproj.io/": "Argo CD", ".toolkit.fluxcd.io/": "Flux"}
+PROGRAM_LABEL = "app.kubernetes.io/name"
+SYNCING = {"argocd": "Argo CD", ".toolkit.fluxcd.io/": "Flux"}
 
 
 async def read_stateful_set(api: KubeApi, namespace: str, name: str) -> KubeObject:
@@ -78,14 +89,55 @@ async def look_at_chart(api: KubeApi, wanted: ClusterSpec, name: str) -> OldChar
     selecting += [f"statefulset/{name}"] * selects(spec["selector"], ours)
     token, source = token_of(pod)
     copy = pod.values.content(SECRET, token_secret(wanted.name)) if source else None
-    marks = str([[*part(stateful_set, "metadata", each)] for each in ("labels", "annotations")])
+    keeps_names = part(stateful_set, "metadata", "annotations").get(KEEP_NAMES) == "true"
+    hook_needs_names = is_headless and has_upgrade_hook(stateful_set, pod) and not keeps_names
     return OldChart(
         name,
         spec.get("replicas", 1),
         tuple(each for each in for_clients if each != governing or not is_headless),
-        governing if is_headless and port == DEFAULT_PORT else "",
+        governing if is_headless and port == DEFAULT_PORT and not hook_needs_names else "",
         token,
         source if source and copy != pod.values.content(SECRET, source) else "",
         tuple(selecting),
-        next((program for sign, program in SYNCING.items() if sign in marks), ""),
+        synced_by(stateful_set),
+        hook_needs_names,
+        await clients_of_pods(api, wanted, stateful_set) if hook_needs_names else (),
     )
+
+
+def has_upgrade_hook(stateful_set: KubeObject, pod: PodSettings) -> bool:
+    """Bitnami's chart 11 has brought the hook, and dropped `initialClusterState`."""
+    chart = part(stateful_set, "metadata", "labels").get("helm.sh/chart", "")
+    if release := re.search(r"-(\d+)\.\d+\.\d+", chart):
+        return pod.is_bitnami and int(release[1]) >= 11
+    return pod.is_bitnami and "initial-cluster-state" not in pod.options
+
+
+async def clients_of_pods(
+    api: KubeApi, wanted: ClusterSpec, stateful_set: KubeObject
+) -> tuple[str, ...]:
+    """Name the pods and ConfigMaps of the namespace that mention the headless Service."""
+    clients = []
+    program = part(stateful_set, "spec", "template", "metadata", "labels").get(
+        PROGRAM_LABEL, "etcd"
+    )
+    for kind in (POD, CONFIG_MAP):
+        for each in await api.list(kind, pods_of(wanted).namespace):
+            labels = part(each, "metadata", "labels")
+            is_of_etcd = labels.get(PROGRAM_LABEL) == program or CLUSTER_LABEL in labels
+            settings = str([each.get("data"), items(each, "spec", "containers")])
+            if not is_of_etcd and stateful_set["spec"]["serviceName"] in settings:
+                clients.append(f"{kind.name.lower()}/{name_of(each)}")
+    return tuple(clients)
+
+
+def synced_by(stateful_set: KubeObject) -> str:
+    """Argo CD before 3.0 sets only a label that Helm's charts have too, but no Helm annotation."""
+    about = stateful_set["metadata"]
+    marks = [*part(about, "labels"), *part(about, "annotations")]
+    writers = [each.get("manager", "") for each in items(about, "managedFields")]
+    for sign, program in SYNCING.items():
+        if any(sign in each for each in (*marks, *writers)):
+            return program
+    is_rendered = "app.kubernetes.io/instance" in marks and "meta.helm.sh/release-name" not in marks
+    return "Perhaps Argo CD" if is_rendered else ""

@@ -39,6 +39,7 @@ from etcdpilot.rendering.pods import voters_of
 NO_IMAGE = {"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"}
 BLOCKED = {"CreateContainerConfigError", "CreateContainerError", "RunContainerError"}
 LEAVES = re.compile(r"member\W+remove|/etcd/prestop")
+STRANGER = re.compile(r"member not found|cluster ID (mismatch|is different)")
 WITHOUT_QUORUM = re.compile(r"^/(livez|metrics|version)|serializable=true")
 LOG_LINES, LOG_SECONDS, SHOWN = 400, 10.0, 400
 
@@ -239,7 +240,12 @@ async def with_log(api: KubeApi, namespace: str, pod: PodReport) -> PodReport:
         return replace(pod, log=Unknown("the kubelet has removed it"))
     lines = [each for each in plain_lines(text) if each.strip()]
     last_line = re.sub(r"\x1b\[[0-9;]*m", "", "".join(lines[-1:]))
-    return replace(pod, log=Known(log_report(lines)), last_line=shortened(last_line))
+    return replace(
+        pod,
+        log=Known(log_report(lines)),
+        last_line=shortened(last_line),
+        is_stranger=bool(STRANGER.search(text)),
+    )
 
 
 def budgets_of(pods: Sequence[KubeObject], budgets: Sequence[KubeObject]) -> tuple[PodBudget, ...]:

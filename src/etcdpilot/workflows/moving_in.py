@@ -27,7 +27,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, Roster, RosterEntry
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.model.spec.users import ROOT
-from etcdpilot.model.state.old_chart import OLD
+from etcdpilot.model.state.old_chart import OLD, UPGRADE_HOOK
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.old_charts import look_at_chart, read_stateful_set, token_of
 from etcdpilot.observing.pod_access import dns_name
@@ -274,5 +274,6 @@ def afterwards(wanted: ClusterSpec, asked: PodsAsked) -> Remedy:
         f"\nThe Services of statefulset/{asked.name} lead to {wanted.name} now. They still belong to the chart: its next "
         "upgrade, rollback or removal would cut off their clients.",
         f"So first give all clients the address {pods.client_url(wanted.name, wanted.encrypted)}. Then remove the chart.",
+        UPGRADE_HOOK,
         "The volumes of the old pods are kept, and not used any more.",
     )

@@ -15,7 +15,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.kube import opening
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden
 from etcdpilot.kube.forwarding import through_pods
-from etcdpilot.kube.interface import KubeApi
+from etcdpilot.kube.interface import CLAIM, KubeApi, KubeObject
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
@@ -23,13 +23,14 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.pods import PodsEvidence
 from etcdpilot.model.selection import PodsAsked
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.pod_manager import InPods, Kubectl
+from etcdpilot.model.spec.pod_manager import InPods, Kubectl, MemberVolume
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.observing import pod_access
 from etcdpilot.observing.own_machine import client_pair
 from etcdpilot.observing.pod_access import PodLogin
 from etcdpilot.observing.pod_groups import PodGroup, find_group, workload_of
 from etcdpilot.observing.pod_settings import NamespaceValues, PodSettings
+from etcdpilot.observing.pod_volumes import member_volumes
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +58,8 @@ def reaching(asked: PodsAsked, given: ClientConfig) -> Iterator[FoundPods]:
     hosts = pod_access.hosts_of(pods)
     endpoints = [pod_access.endpoint_of(x, listener_of(x, kubectl), hosts) for x in pods]
     api.blocking(require_forwarding(api, pods[0], endpoints[0].port))
-    installed = tuple(installed_member(each, kubectl) for each in pods)
+    volumes = tuple(member_volumes(pods, readable_claims(api, kubectl.namespace)))
+    installed = tuple(installed_member(each, kubectl, volumes) for each in pods)
     login = None if given.user else pod_access.login_of(pods[0])
     credentials, used = None, list[str]()
     if endpoints[0].secure:
@@ -127,8 +129,25 @@ async def require_forwarding(api: KubeApi, pod: PodSettings, port: int) -> None:
         return
 
 
-def installed_member(pod: PodSettings, kubectl: Kubectl) -> InstalledMember:
-    manager = InPods(pod.name, kubectl, workload_of(pod.pod), joins_itself=pod.is_bitnami)
+def readable_claims(api: KubeApi, namespace: str) -> Sequence[KubeObject]:
+    """Their age is only a hint: the advice keeps every volume without it too."""
+    try:
+        return api.blocking(api.list(CLAIM, namespace))
+    except KubeFailed:
+        return ()
+
+
+def installed_member(
+    pod: PodSettings, kubectl: Kubectl, volumes: tuple[MemberVolume, ...]
+) -> InstalledMember:
+    manager = InPods(
+        pod.name,
+        kubectl,
+        workload_of(pod.pod),
+        joins_itself=pod.is_bitnami,
+        cluster_state=pod.options.get("initial-cluster-state", ""),
+        volumes=volumes,
+    )
     of_etcdctl = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
     return InstalledMember(
         f"the pod {pod.name}",

@@ -16,10 +16,11 @@ from tests.outside_ca import OutsideCa
 LOGIN = f"root:{charts.PASSWORD}"
 
 
-def install(namespace: Namespace, replicas: int) -> tuple[str, ...]:
+def install(namespace: Namespace, replicas: int, chart: str = "10.7.3") -> tuple[str, ...]:
     """Returns the command that takes it over. Its claims would be deleted with their pods."""
     *others, stateful_set = charts.bitnami(namespace, replicas=replicas)
     stateful_set["spec"]["persistentVolumeClaimRetentionPolicy"] = {"whenScaled": "Delete"}
+    stateful_set["metadata"]["labels"] = {"helm.sh/chart": f"etcd-{chart}"}
     namespace.apply(*others, stateful_set)
     namespace.wait_until_ready(replicas)
     charts.enable_auth(namespace, "etcd-0")
@@ -89,6 +90,19 @@ def test_the_move_is_finished_although_each_run_is_killed(namespace: Namespace) 
         assert run > 5
         laptop.run(*command, timeout=700)
         require_moved(namespace, 3)
+
+
+@only_long
+@pytest.mark.timeout(600)
+def test_the_upgrade_hook_of_the_chart_removes_no_new_member(namespace: Namespace) -> None:
+    """The hook asks the names of the chart's pods, and removes all other members."""
+    namespace.laptop.run(*install(namespace, 1, "12.0.18"), timeout=400)
+    for line in etcdctl(namespace, pod_of(namespace, 0), "member", "list").splitlines():
+        member_id, _, name, *_ = line.split(", ")
+        if name != "etcd-0":
+            etcdctl(namespace, pod_of(namespace, 0), "member", "remove", member_id)
+    members = until(lambda: etcdctl(namespace, service_of(namespace), "member", "list"), 60)
+    assert len(members.splitlines()) == 3
 
 
 def issue(namespace: Namespace, ca: OutsideCa, secret: str, name: str, *hosts: str) -> None:

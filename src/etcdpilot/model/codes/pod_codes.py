@@ -29,7 +29,7 @@ POD_CODES: dict[str, Explanation] = {
         "A pod is in a crash loop",
         "etcd ends, and the kubelet starts it again after longer and longer pauses. The finding has its last words.",
         IS_DOWN,
-        "Keep its volume. If its data is damaged and the others have a quorum, replace the member.",
+        "Keep its volume: it may hold a separate history. Replace the member only if the others have your keys.",
     ),
     "POD-005": Explanation(
         "etcd was killed for lack of memory",

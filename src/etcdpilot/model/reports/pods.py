@@ -69,6 +69,7 @@ class PodReport:
     has_readiness: bool = False
     leaves_on_stop: bool = False  # a preStop hook removes its member
     data_volume: str = ""
+    is_stranger: bool = False  # its log says that the others do not know its member or its cluster
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,16 +8,17 @@ manager in their place, so that none of them asks which manager it is.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import ClassVar
+from functools import wraps
+from typing import ClassVar, Concatenate, ParamSpec, TypeVar
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, Word
 
 MANIFESTS = "/etc/kubernetes/manifests"
 BACKUP_FIRST = Remedy(
-    "Save what is left, if a member still answers:", Command("backup save before-recovery.db")
+    "Save a backup, if a member still answers:", Command("backup save before-recovery.db")
 )
 ONE_BY_ONE = "Do this on one host after the other, the leader last. Before each, check that all members are healthy:"
 # etcdutl marks the bumped revisions as compacted, so that the caches of Kubernetes list again.
@@ -31,8 +32,22 @@ AS_SNAPSHOT = Remedy(
 )
 RESTORE_VALUES = (
     "DIR, NAME and PEER-URL are those of that member. MEMBERS is NAME=PEER-URL of every member that is "
-    "restored, with commas."
+    "restored, with commas. etcdutl is in etcd's release archive: https://etcd.io/docs/latest/install/"
 )
+AnyManager = TypeVar("AnyManager", bound="Manager")
+Arguments = ParamSpec("Arguments")
+
+
+def copy_first(
+    steps: Callable[Concatenate[AnyManager, Arguments], Remedy],
+) -> Callable[Concatenate[AnyManager, Arguments], Remedy]:
+    """Make these steps begin with the caveat of their manager, if it has one."""
+
+    @wraps(steps)
+    def marked(manager: AnyManager, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> Remedy:
+        return manager.with_caveat(steps(manager, *args, **kwargs))
+
+    return marked
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +64,23 @@ class Manager:
     def elsewhere(self) -> Manager:
         """As it is likely to be on the other hosts."""
         return self
+
+    @property
+    def page(self) -> str:
+        """The maker's instructions, if no test can run the maker's program. Otherwise empty."""
+        return ""
+
+    @property
+    def copying(self) -> Remedy:
+        return BACKUP_FIRST
+
+    def with_caveat(self, steps: Advice) -> Remedy:
+        """Say once that the steps were never run, and put a copy of the data before them."""
+        if not self.page:
+            return Remedy(steps)
+        notice = f"These steps were never run with the real program. Compare them with {self.page}"
+        caveat = Remedy(notice, self.copying).lines()
+        return Remedy(*caveat, *(line for line in Remedy(steps).lines() if line not in caveat))
 
     @property
     def owns_members(self) -> bool:
@@ -93,6 +125,7 @@ class Manager:
         return self.start
 
     @property
+    @copy_first
     def restart(self) -> Remedy:
         return Remedy(Command.shell("systemctl restart {}", self.unit))
 
@@ -119,9 +152,11 @@ class Manager:
     def joining(self) -> Remedy:
         return Remedy(Command("member add NAME HOST"))
 
+    @copy_first
     def rejoining(self, nodes: tuple[str, ...]) -> Remedy:
         return Remedy(*map(self.after_removal, nodes), self.joining)
 
+    @copy_first
     def leaving(self, member: Word) -> Remedy:
         return Remedy(Command("member remove {}", member), self.after_removal(member))
 
@@ -131,14 +166,17 @@ class Manager:
             "joins again."
         )
 
+    @copy_first
     def replacement(self, member: Word) -> Remedy:
         return Remedy(self.leaving(member), self.joining)
 
     @property
+    @copy_first
     def rolling_restart(self) -> Remedy:
         return Remedy(self.restart, ONE_BY_ONE, Command("status"))
 
     @property
+    @copy_first
     def restoring(self) -> Remedy:
         return Remedy(
             "Stop etcd on every host that is left:",
@@ -152,6 +190,7 @@ class Manager:
         )
 
     @property
+    @copy_first
     def recovery(self) -> Remedy:
         """If the quorum is lost for good."""
         return Remedy(BACKUP_FIRST, self.restoring)
@@ -176,7 +215,15 @@ class Manager:
         return {"recover quorum": self.recovery, "upgrade": self.upgrade}.get(command.verb)
 
     def corrected(self, advice: Advice) -> Advice:
-        return Remedy(advice).expanding(self.steps_for) if self.owns_members else advice
+        """Rules also make steps of their own around `stop`, which need the caveat too."""
+        if not self.owns_members:
+            return advice
+        steps = Remedy(advice).expanding(self.steps_for)
+        return (
+            self.with_caveat(steps)
+            if self.stop in Remedy(advice).commands and self.page not in advice
+            else steps
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -336,6 +383,23 @@ class K3s(Manager):
 
     unit: str = "k3s"
     data: str = ""  # its --data-dir, unless that is the usual one
+    config: str = ""  # its --config, unless that is the usual one
+    host: str = ""  # whose unit has the following flags
+    flags: tuple[str, ...] = ()  # those that a reset needs, with their values
+    other_flags: tuple[str, ...] = ()  # only their names, because a value may be a secret
+    port: str = ""  # on which servers join, unless that is the usual one
+
+    @property
+    def page(self) -> str:
+        return "https://docs.k3s.io/datastore/backup-restore"
+
+    @property
+    def copying(self) -> Remedy:
+        return copying_on_hosts(f"{self.directory}/server")
+
+    @property
+    def config_file(self) -> str:
+        return self.config or f"/etc/rancher/{self.program}/config.yaml"
 
     @property
     def name(self) -> str:
@@ -357,7 +421,7 @@ class K3s(Manager):
     def options_place(self) -> str:
         return (
             f"{self.name} writes etcd's configuration at every start. Change `etcd-arg` in "
-            f"/etc/rancher/{self.program}/config.yaml, and restart {self.name}."
+            f"{self.config_file}, and restart {self.name}."
         )
 
     @property
@@ -369,10 +433,12 @@ class K3s(Manager):
         return True
 
     @property
+    @copy_first
     def upgrade(self) -> Remedy:
         return Remedy(f"etcd is part of {self.name}. Upgrade that, one server after the other.")
 
     @property
+    @copy_first
     def renewal(self) -> Remedy:
         return Remedy(
             f"{self.name} renews certificates when it starts, if they have expired or will soon. On one server "
@@ -381,10 +447,30 @@ class K3s(Manager):
         )
 
     @property
+    @copy_first
     def joining(self) -> Remedy:
         return Remedy(
-            f"Install {self.name} on the new server. In its /etc/rancher/{self.program}/config.yaml, write "
-            f"`server: https://SERVER:{self.join_port}` and the `token` of the cluster. Then:",
+            f"Configure the new server before you install {self.name}: without `server`, it starts a cluster of "
+            "its own. Give it the options of the others, with its own name and addresses.",
+            self.pointing_at("a server that works"),
+            f"Then install the same release of {self.name} as a server, and start it:",
+            self.start,
+        )
+
+    def pointing_at(self, server: str) -> str:
+        """Flags count before the files, and the files before the variables."""
+        return (
+            f"In its {self.config_file}, write `server: https://SERVER:{self.port or self.join_port}` and `token`. "
+            f"SERVER is {server}, which has the token in {self.directory}/server/token. Remove `cluster-init` and "
+            f"any other `server`, also from its unit and from {self.config_file}.d."
+        )
+
+    def _joining_anew(self, server: str) -> Remedy:
+        return Remedy(
+            self.pointing_at(server),
+            "Without that, it can start a second, empty cluster. Then rename its data, and start it:",
+            Command.shell("mv -T --backup=numbered {} {}.old", self.database, self.database),
+            Command.shell("systemctl daemon-reload"),
             self.start,
         )
 
@@ -392,14 +478,18 @@ class K3s(Manager):
         """It removes the member together with its node."""
         return self.after_removal(member)
 
+    @copy_first
     def after_removal(self, member: Word) -> Remedy:
-        """A member has the name of its node, and eight hex digits."""
+        """A member has the name of its node, and eight hex digits. A removed server that
+        restarts sets its data aside by itself, so it must not run."""
         node = re.sub(r"-[0-9a-f]{8}$", "", member) if isinstance(member, str) else member
         return Remedy(
+            f"On {name_of(node)}, if it still runs:",
+            self.stop,
             f"On a server that works, delete the node. {self.name} then removes its member, if that is left:",
             self.kubectl.plus("delete node {}", node),
-            f"Only if {name_of(node)} itself joins again: on that machine, and on no other, stop {self.name} and "
-            f"rename {self.database}.",
+            f"If {name_of(node)} stays away, disable its service. Only if it joins again, on that machine:",
+            self._joining_anew("a server that works"),
         )
 
     @property
@@ -418,26 +508,39 @@ class K3s(Manager):
     def database(self) -> str:
         return f"{self.directory}/server/db"
 
-    def reset(self, command: Command) -> Remedy:
+    def _reset(self, *options: Word) -> Remedy:
+        """The reset records the peer URL by its own flags, and the next start demands the same."""
+        reset = Command.shell("{} server --cluster-reset {}", self.program, options)
+        origin = f"The flags are those of the unit on {self.host or 'the first host'}. Elsewhere, take that server's."
+        others = f"Add these with their values in the unit: {', '.join(self.other_flags)}."
         return Remedy(
             f"Stop {self.name} on every server:",
             self.stop,
-            "On the one with the newest data, copy the data directory. Then make it the only member, and start it:",
-            command.option("--data-dir", self.data),
+            f"On the one with the newest data, remove `server` from {self.config_file} and {self.config_file}.d: "
+            f"the reset refuses it. Export the variables of its unit, except {self.program.upper()}_URL.",
+            origin if self.flags else "Add the flags of its unit, except --server.",
+            others if self.flags and self.other_flags else "",
+            "Make it the only member, and start it:",
+            reset.option("--data-dir", self.data).plus("{}", self.flags),
             self.start,
-            f"On the other servers, rename {self.database}, and start {self.name}. They join again.",
+            "Then on each other server, also the one that began the cluster, one at a time:",
+            self._joining_anew("the one that was reset"),
         )
 
     @property
+    @copy_first
     def restoring(self) -> Remedy:
-        template = Command.shell("{} server --cluster-reset", self.program)
-        restore = self.reset(template.plus("--cluster-reset-restore-path SNAPSHOT"))
-        return Remedy(restore, AS_SNAPSHOT)
+        """With `etcd-s3` in its configuration, it would look for the file in the bucket."""
+        return Remedy(
+            AS_SNAPSHOT,
+            f"SNAPSHOT must be an absolute path. A new host needs the old `token` in {self.config_file}.",
+            self._reset("--etcd-s3=false", "--cluster-reset-restore-path", Placeholder("SNAPSHOT")),
+        )
 
     @property
+    @copy_first
     def recovery(self) -> Remedy:
-        reset = Command.shell("{} server --cluster-reset", self.program)
-        return Remedy(BACKUP_FIRST, self.reset(reset))
+        return self._reset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -451,6 +554,10 @@ class Rke2(K3s):
         return "RKE2"
 
     @property
+    def page(self) -> str:
+        return "https://docs.rke2.io/datastore/backup_restore"
+
+    @property
     def join_port(self) -> int:
         return 9345
 
@@ -460,7 +567,11 @@ class Rke2(K3s):
 
     @property
     def stop(self) -> Command:
-        return Command.shell("rke2-killall.sh", remark="# also stops all pods of the node")
+        """The script reads no configuration, and finds containers below this variable."""
+        variable = ("env", f"RKE2_DATA_DIR={self.data}") if self.data else ()
+        return Command.shell(
+            "{} rke2-killall.sh", variable, remark="# also stops all pods of the node"
+        )
 
     @property
     def kubectl(self) -> Command:
@@ -469,10 +580,12 @@ class Rke2(K3s):
         )
 
     @property
+    @copy_first
     def restart(self) -> Remedy:
         return Remedy(self.stop, self.start)
 
     @property
+    @copy_first
     def renewal(self) -> Remedy:
         return Remedy(
             "RKE2 renews certificates when it starts, if they have expired or will soon. On one server after "
@@ -486,6 +599,19 @@ class K0s(Manager):
     """etcd is a child of the controller."""
 
     unit: str = "k0scontroller"
+    data: str = ""  # its --data-dir, unless that is the usual one
+
+    @property
+    def page(self) -> str:
+        return "https://docs.k0sproject.io/stable/remove_controller/ and https://docs.k0sproject.io/stable/backup/"
+
+    @property
+    def copying(self) -> Remedy:
+        directory = self.data or "/var/lib/k0s"
+        return copying_on_hosts(f"{directory}/etcd", f"{directory}/pki")
+
+    def command(self, template: str) -> Command:
+        return Command.shell("k0s").plus(template).option("--data-dir", self.data)
 
     @property
     def name(self) -> str:
@@ -512,10 +638,12 @@ class K0s(Manager):
         return "Change `spec.storage.etcd.extraArgs` in k0s.yaml, and restart k0s."
 
     @property
+    @copy_first
     def upgrade(self) -> Remedy:
         return Remedy("etcd is part of k0s. Upgrade that, one controller after the other.")
 
     @property
+    @copy_first
     def renewal(self) -> Remedy:
         return Remedy(
             "k0s issues its certificates again when it starts. On one controller after the other:",
@@ -523,22 +651,33 @@ class K0s(Manager):
         )
 
     @property
+    @copy_first
     def joining(self) -> Remedy:
         return Remedy(
             "On a controller that works:",
-            Command.shell("k0s token create --role=controller > token"),
-            "Copy that file and k0s.yaml to the new controller. There:",
-            Command.shell("k0s install controller --token-file TOKEN-FILE --config CONFIG-FILE"),
+            self.command("token create --role=controller").plus("> token"),
+            "Copy that file and k0s.yaml to the new controller. In k0s.yaml, change `spec.api.address` and "
+            "`spec.storage.etcd.peerAddress` to its own address. There, with absolute paths:",
+            self.command("install controller --token-file TOKEN-FILE --config CONFIG-FILE"),
             Command.shell("k0s start"),
         )
 
+    @copy_first
     def after_removal(self, member: Word) -> Remedy:
         return Remedy(
             f"Only if {name_of(member)} itself joins again: on that machine, and on no other, stop k0s, copy its "
             "data directory, then run "
-            + Command.shell("k0s reset")
+            + self.command("reset")
             + ". It deletes the data of the node.",
         )
+
+
+def copying_on_hosts(*folders: str) -> Remedy:
+    return Remedy(
+        BACKUP_FIRST,
+        "On each host, copy the data and the keys into a new directory that only root can read:",
+        Command.shell("cp -a {} COPY-DIR", folders),
+    )
 
 
 def name_of(member: Word) -> str:

@@ -3,9 +3,15 @@ systemctl."""
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Placeholder, Remedy, Word
-from etcdpilot.model.spec.managers import BACKUP_FIRST, Manager, name_of
+from etcdpilot.model.advice import Command, Placeholder, Remedy, ShellSyntax, Word
+from etcdpilot.model.spec.managers import BACKUP_FIRST, Manager, copy_first, name_of
+
+RETAIN = '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'
+ON_DELETE = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
+OLDER_CLAIM = "its claim is older than those of most members"
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +29,19 @@ class Kubectl:
 
 
 @dataclass(frozen=True, slots=True)
+class MemberVolume:
+    """The claim that has the data directory of a member."""
+
+    member: str
+    pod: str
+    claim: str
+    data: str
+    image: str  # with sleep and tar
+    reader: str  # a pod that mounts the claim read-only, as JSON
+    is_older: bool = False  # a quorum may have formed without it
+
+
+@dataclass(frozen=True, slots=True)
 class InPods(Manager):
     """`unit`: the pod of this member. `workload`: such as `statefulset/etcd`, if there is one.
     `joins_itself`: a script in each pod adds its member, as in Bitnami's image."""
@@ -31,6 +50,14 @@ class InPods(Manager):
     kubectl: Kubectl = Kubectl()
     workload: str = ""
     joins_itself: bool = False
+    cluster_state: str = ""  # ETCD_INITIAL_CLUSTER_STATE, which Bitnami's chart sets before 11
+    volumes: tuple[MemberVolume, ...] = ()
+
+    @property
+    def page(self) -> str:
+        return (
+            "https://github.com/bitnami/charts/tree/main/bitnami/etcd" if self.joins_itself else ""
+        )
 
     @property
     def name(self) -> str:
@@ -38,7 +65,7 @@ class InPods(Manager):
 
     @property
     def elsewhere(self) -> Manager:
-        return InPods("", self.kubectl, self.workload, self.joins_itself)
+        return replace(self, unit="")
 
     @property
     def owns_members(self) -> bool:
@@ -65,10 +92,12 @@ class InPods(Manager):
         return self.kubectl.command.plus("scale {} --replicas 0", self.owner)
 
     @property
+    @copy_first
     def restart(self) -> Remedy:
         return Remedy(self.kubectl.command.plus("delete pod {}", self.unit or Placeholder("POD")))
 
     @property
+    @copy_first
     def rolling_restart(self) -> Remedy:
         return Remedy(
             self.restart,
@@ -77,14 +106,15 @@ class InPods(Manager):
         )
 
     @property
+    @copy_first
     def upgrade(self) -> Remedy:
         return Remedy(
-            "Take a backup:",
-            Command("backup save before-upgrade.db"),
+            BACKUP_FIRST,
             f"Then change the tag of the image in {self.workload or 'its pods'}, or in the values of its chart.",
         )
 
     @property
+    @copy_first
     def renewal(self) -> Remedy:
         return Remedy(
             "Put the new certificate into the Secret that the pods mount. etcd reads it within two minutes. For a "
@@ -92,26 +122,86 @@ class InPods(Manager):
         )
 
     @property
+    @copy_first
     def joining(self) -> Remedy:
         return Remedy(
-            "Raise `replicaCount` in the values of the chart, and upgrade its release. Each new pod adds its member."
+            "Set `initialClusterState: existing` if the chart has that value: with `new`, the new pods form a "
+            "second, empty cluster.",
+            "Raise `replicaCount` in the values of the chart, and upgrade its release. Each new pod adds its member.",
         )
 
+    @copy_first
     def after_removal(self, member: Word) -> Remedy:
         again = " Otherwise its pod adds it again." if self.joins_itself else ""
         return Remedy(
             f"Lower the replicas of {self.workload or 'its owner'}, unless {name_of(member)} joins again.{again}"
         )
 
-    def replacement(self, member: Word) -> Remedy:
+    def volume_of(self, member: Word) -> MemberVolume | None:
+        return next((each for each in self.volumes if member in (each.member, each.pod)), None)
+
+    def comparison(self, member: Word) -> Remedy:
+        """Show the history on a member's volume beside that of the running members."""
+        volume = self.volume_of(member)
+        archive, snapshot = f"{name_of(member)}.tar", f"{name_of(member)}.db"
+        sign = f": {OLDER_CLAIM}" if volume and volume.is_older else ""
         return Remedy(
-            "Only while the other members have a quorum, delete its volume and its pod. The script of the new pod "
-            "replaces the member:",
-            self.kubectl.command.plus("delete pvc data-{} --wait=false", member)
-            if isinstance(member, str)
-            else None,
-            self.kubectl.command.plus("delete pod {}", member),
+            BACKUP_FIRST,
+            f"The volume of {name_of(member)} may hold a separate history{sign}. A quorum does not prove that the "
+            f"others have its keys. Unless it is gone, pack its data directory into {archive}.",
+            self._packing(volume, archive) if volume else None,
+            "See the keys and the last revision of each history:",
+            Command("recover data {} --out {}", archive, snapshot, selects=False),
+            Command("backup show {}", snapshot, selects=False),
+            Command("backup show before-recovery.db", selects=False),
+            f"If you need the keys of {name_of(member)}, keep its volume, and use {snapshot} as FILE.",
+            self.restoring,
         )
+
+    def _packing(self, volume: MemberVolume, archive: str) -> Remedy:
+        kubectl, reader = self.kubectl.command, f"read-{volume.pod}"
+        return Remedy(
+            kubectl.plus("run {} --image {} --overrides {}", reader, volume.image, volume.reader),
+            kubectl.plus("wait pod/{} --for condition=Ready --timeout 3m", reader),
+            kubectl.plus("exec {} -- tar -cf - -C {} member > {}", reader, volume.data, archive),
+            kubectl.plus("delete pod {}", reader),
+        )
+
+    @copy_first
+    def replacement(self, member: Word) -> Remedy:
+        volume = self.volume_of(member)
+        return Remedy(
+            self.comparison(member),
+            "Go on only if you choose the history of the others instead, and they have a quorum.",
+            self._preparation(member) if self.cluster_state else None,
+            "Keep the old volume, and let a new pod join with an empty one:",
+            self._releasing(volume.claim) if volume else None,
+            self.kubectl.command.plus("delete pod {}", volume.pod if volume else member),
+            "When it has joined, upgrade the chart with `initialClusterState: existing`, and set the "
+            "`updateStrategy` of the StatefulSet back."
+            if self.cluster_state == "new"
+            else None,
+        )
+
+    def _preparation(self, member: Word) -> Remedy:
+        """Before chart 11, the script keeps an old entry, and with `new` it does not join."""
+        removal = Remedy("Remove the member, if it is listed:", Command("member remove {}", member))
+        if self.cluster_state != "new":
+            return removal
+        kubectl = self.kubectl.command
+        return Remedy(
+            removal,
+            "Let empty pods join, without restarting the others:",
+            kubectl.plus("patch {} -p {}", self.owner, ON_DELETE),
+            kubectl.plus("set env {} ETCD_INITIAL_CLUSTER_STATE=existing", self.owner),
+        )
+
+    def _releasing(self, claim: str) -> Command:
+        """Delete the claim only if Kubernetes has agreed to keep its volume."""
+        kubectl = self.kubectl.command
+        name = kubectl.plus("get pvc {} -o {}", claim, "jsonpath={.spec.volumeName}")
+        keep = kubectl.plus("patch pv {} -p {}", ShellSyntax(f'"$({name.line()})"'), RETAIN)
+        return keep.plus("&& {} delete pvc {} --wait=false", kubectl.words, claim)
 
     @property
     def restoring(self) -> Remedy:

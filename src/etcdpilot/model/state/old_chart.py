@@ -5,6 +5,12 @@ from __future__ import annotations
 from etcdpilot.libs.values import dataclass
 
 OLD = "old-"  # before the name of its pod, because the new members may have the same names
+KEEP_NAMES = "etcdpilot.invalid/keep-pod-names"  # an annotation of the StatefulSet
+UPGRADE_HOOK = (
+    "Before any upgrade or sync of the chart, set its `preUpgradeJob.enabled: false`, or `etcd.enabled: false` in the "
+    "chart that includes it. Since Bitnami's chart 11, that Job removes all members but its own, if it reaches them. "
+    "The first releases of 11 lack the switch."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +27,8 @@ class OldChart:
     token_secret: str = ""
     selecting_ours: tuple[str, ...] = ()  # its objects whose selectors match the new pods
     synced_by: str = ""  # a program that would undo changes
+    hook_needs_names: bool = False  # the names of its pods are given up, to keep its hook away
+    naming_pods: tuple[str, ...] = ()  # objects of clients that would then be cut off
 
     def pod(self, ordinal: int) -> str:
         return f"{self.name}-{ordinal}"

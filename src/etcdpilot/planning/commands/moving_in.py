@@ -13,7 +13,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.old_chart import OldChart
+from etcdpilot.model.state.old_chart import KEEP_NAMES, UPGRADE_HOOK, OldChart
 from etcdpilot.model.state.standing import described
 from etcdpilot.model.steps.move_in_steps import CopyTokenKey, RetireOldPod, SwitchService
 from etcdpilot.model.steps.steps import SaveSnapshot, Step
@@ -104,6 +104,13 @@ def file_refusals(inputs: PlanningInput, chart: OldChart) -> Iterator[Refusal]:
             "Clients keep their tokens when they move to another member.",
             f"Set `auth-token: {chart.token}` below `etcd.options` in the cluster file.",
         )
+    if chart.naming_pods:
+        yield Refusal(
+            f"Clients use the names of the old pods: {listed(chart.naming_pods)}.",
+            "Through these names, the upgrade hook of the chart would remove the new members.",
+            Remedy(UPGRADE_HOOK, keeping_names(inputs, chart)),
+            "I24",
+        )
     if chart.selecting_ours:
         yield Refusal(
             f"{listed(chart.selecting_ours)} would select the new pods by their labels.",
@@ -144,7 +151,17 @@ def member_refusals(inputs: PlanningInput, chart: OldChart) -> Iterator[Refusal]
 
 def warnings(inputs: PlanningInput, chart: OldChart) -> Iterator[Advice]:
     yield "From now on, do not upgrade or remove the chart while clients use its Services."
+    yield UPGRADE_HOOK
     if chart.synced_by:
         yield f"{chart.synced_by} manages statefulset/{chart.name}, and would undo these steps. Suspend that first."
     if not chart.headless:
         yield "The names of the old pods will not work any more. Clients must use a Service."
+    if chart.hook_needs_names:
+        yield keeping_names(inputs, chart)
+
+
+def keeping_names(inputs: PlanningInput, chart: OldChart) -> Remedy:
+    return Remedy(
+        "If clients need the names of the old pods, switch that Job off now. Then confirm it, before the move:",
+        pods_of(inputs.wanted).kubectl("annotate statefulset/{} {}=true", chart.name, KEEP_NAMES),
+    )
