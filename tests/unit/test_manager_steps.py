@@ -17,6 +17,7 @@ from etcdpilot.model.state.old_chart import KEEP_NAMES
 from etcdpilot.observing.installations import find_etcds
 from etcdpilot.observing.old_charts import look_at_chart, synced_by
 from etcdpilot.observing.pod_volumes import member_volumes
+from etcdpilot.workflows.external_members import with_comparison
 from tests.kubernetes.pods import charts
 from tests.unit.pod_evidence import CRASHED, failing
 from tests.unit.rancher_servers import Server, follow
@@ -126,6 +127,13 @@ def test_a_claim_is_older_if_a_quorum_came_after_it(days, older):
         for name, day in zip("abc", days, strict=True)
     ]
     assert [each.claim for each in member_volumes(pods, claims) if each.is_older] == older
+
+
+def test_a_plan_for_a_pod_without_a_script_warns_of_a_separate_history(tmp_path):
+    plan = planned(tmp_path)
+    warned = with_comparison(plan, replace(CHART, joins_itself=False), "m2")
+    assert "backup show m2.db" in warned.warnings[-1]
+    assert with_comparison(plan, PLAIN, "m2") == plan
 
 
 class InstalledChart(Stored):

@@ -10,6 +10,8 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.managers import Manager
+from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.model.steps.member_steps import AddLearner
@@ -93,7 +95,16 @@ async def substitute(context: ClusterContext, name: str, host: str | None) -> Pl
     urls = peer_urls(old, host) if host else old.advertise_peer_urls
     both = tuple(dict.fromkeys((*old.advertise_peer_urls, *urls)))
     context.wanted = context.hosts.wanted = planning.with_urls(context.wanted, old.name, both)
-    return await joinable(planning.replace_plan(await look(context), old.name, urls), context)
+    plan = planning.replace_plan(await look(context), old.name, urls)
+    return await joinable(with_comparison(plan, manager_of(context.installed), name), context)
+
+
+def with_comparison(plan: Plan, manager: Manager, name: str) -> Plan:
+    """Warn before the user agrees, because the volume of somebody else's pod was not read."""
+    if not isinstance(manager, InPods) or not plan.steps:
+        return plan
+    choice = "Go on only if you choose the history of the others instead. Keep the old data."
+    return replace(plan, warnings=(*plan.warnings, Remedy(manager.comparison(name), choice)))
 
 
 async def joinable(plan: Plan, context: ClusterContext) -> Plan:

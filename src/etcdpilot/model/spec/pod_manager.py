@@ -150,7 +150,7 @@ class InPods(Manager):
             f"The volume of {name_of(member)} may hold a separate history{sign}. A quorum does not prove that the "
             f"others have its keys. Unless it is gone, pack its data directory into {archive}.",
             self._packing(volume, archive) if volume else None,
-            "See the keys and the last revision of each history:",
+            "See the number of keys and the last revision of each history. --keys lists the keys:",
             Command("recover data {} --out {}", archive, snapshot, selects=False),
             Command("backup show {}", snapshot, selects=False),
             Command("backup show before-recovery.db", selects=False),
