@@ -11,19 +11,20 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.features.lint.checking import check, correct
+from etcdpilot.features.lint.checking import check
 from etcdpilot.features.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
 from tests.etcd_versions import Etcd, usual_lines
 from tests.local.raw_etcd import free_ports
+from tests.unit.test_lint import with_suggestions
 
 UNIT = """\
 [Service]
 EnvironmentFile=/etc/etcd/etcd.env
 ExecStart=/usr/local/bin/etcd --name m1 \\
   --datadir {folder}/data \\
-  --listen-client-urls=http://m1.example:{client} \\
-  --listen-peer-urls=http://m1.example:{peer} \\
+  --listen-client-urls=http://127.0.0.1:{client} \\
+  --listen-peer-urls=http://127.0.0.1:{peer} \\
   --initial-advertise-peer-urls=http://localhost:{peer}
   --initial-cluster=m2=http://localhost:{peer} \\
   --quota-backend-bytes=2GiB --strict-reconfig-check true \\
@@ -55,12 +56,12 @@ def test_a_broken_file_starts_after_its_correction(kind: str, etcd: Etcd, tmp_pa
     variables: dict[str, str] = {}
     if kind == "unit":
         broken = [Document("etcd.service", UNIT.format(**places)), Document("etcd.env", VARIABLES)]
-        unit, file = correct(broken, release)
+        unit, file = with_suggestions(broken, release)
         command = unit.text.partition("ExecStart=")[2].partition("\nRestart=on-failure")[0]
         words = shlex.split(command.replace("\\\n", " "))[1:]
         variables = dict(line.replace('"', "").split("=") for line in file.text.splitlines())
     else:
-        (config,) = correct([Document("etcd.conf.yml", CONFIG.format(**places))], release)
+        (config,) = with_suggestions([Document("etcd.conf.yml", CONFIG.format(**places))], release)
         assert check([config], release) == []
         path = tmp_path / "etcd.conf.yml"
         path.write_text(config.text)

@@ -88,7 +88,7 @@ def written(form, options, folder):
     return Document("start.sh", f"#!/bin/sh\n{lines}etcd\n"), [], variables
 
 
-def starts(etcd, arguments, variables, folder, port):
+def starts(etcd, arguments, variables, folder, port, path="/version"):
     with (folder / "log").open("w") as log:
         words = [etcd.directory / "etcd", *arguments]
         process = subprocess.Popen(words, env=variables, cwd=folder, stdout=log, stderr=log)
@@ -98,7 +98,7 @@ def starts(etcd, arguments, variables, folder, port):
             assert time.monotonic() < deadline, (folder / "log").read_text()[-2000:]
             with (
                 suppress(OSError),
-                urllib.request.urlopen(f"http://127.0.0.1:{port}/version", timeout=5),
+                urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=5),
             ):
                 return True
             time.sleep(0.05)

@@ -16,7 +16,7 @@ from click.testing import CliRunner, Result
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint import command
-from etcdpilot.features.lint.checking import check, correct
+from etcdpilot.features.lint.checking import check, correct, correct_texts
 from etcdpilot.features.lint.releases import EVERY_LINE
 from etcdpilot.features.lint.starts import read
 from etcdpilot.features.lint.texts import Document, LintFinding
@@ -63,7 +63,11 @@ def found_in(text: str, name: str = "etcd.service", *, release: str = "") -> lis
 
 def corrected(text: str, name: str = "etcd.service", *, release: str = "") -> str:
     releases = (Version.parse(release),) if release else EVERY_LINE
-    return correct([Document(name, text)], releases)[0].text
+    return with_suggestions([Document(name, text)], releases)[0].text
+
+
+def with_suggestions(documents, releases):
+    return correct_texts(read(documents), check(documents, releases), releases, with_guesses=True)
 
 
 def test_a_good_unit_has_no_findings():
@@ -461,7 +465,7 @@ def test_certificate_requests_are_checked_against_their_ca_and_the_members():
         "TLS-014",
         "TLS-003",
     ]
-    right = correct(files, EVERY_LINE)
+    right = with_suggestions(files, EVERY_LINE)
     assert check(right, EVERY_LINE) == []
     assert json.loads(right[1].text)["ca"] == {"expiry": "87600h"}
     assert json.loads(right[2].text)["hosts"] == ["10.0.0.1", "10.0.0.2", "10.0.0.3"]

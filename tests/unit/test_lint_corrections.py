@@ -42,7 +42,7 @@ CASES = {
         ["Environment=GOGC=50 \\", "  ETCD_NAME=a"], ["Environment=GOGC=50"]
     ),
     "variables in quotes": environment(
-        ['Environment="ETCD_HEARTBEAT_INTERVL=100" ETCD_QUOTA_BACKEND_BYTES="8GiB"'],
+        ['Environment="ETCD_HEARTBEAT_INTERVAL=100" ETCD_QUOTA_BACKEND_BYTES="8GiB"'],
         ['Environment="ETCD_HEARTBEAT_INTERVAL=100" ETCD_QUOTA_BACKEND_BYTES="8589934592"'],
     ),
     "a variable that its flag passes on": (
@@ -58,7 +58,7 @@ CASES = {
     "a configuration file": (
         "etcd.conf.yml",
         f"{CONFIG}quota-backend-bytes: 8GiB\n'heartbeat-intervl': 100\n",
-        f"{CONFIG}quota-backend-bytes: 8589934592\n'heartbeat-interval': 100\n",
+        f"{CONFIG}quota-backend-bytes: 8589934592\n'heartbeat-intervl': 100\n",
     ),
     "a map in one line": (
         "etcd.conf.yml",
@@ -67,18 +67,18 @@ CASES = {
     ),
     "a new line at the end": (
         "etcd.conf.yml",
-        f"{CONFIG}heartbeat-interval: 500",
-        f"{CONFIG}heartbeat-interval: 500\nelection-timeout: 5000\n",
+        f"{CONFIG}auto-compaction-retention: 1h",
+        f"{CONFIG}auto-compaction-retention: 1h\nauto-compaction-mode: periodic\n",
     ),
     "the variables of a pod": (
         "etcd.yaml",
         f"{POD}    env:\n    - name: ETCD_NAME\n      value: a\n"
         f"    - name: ETCD_HEARTBEAT_INTERVL\n      value: '100'\n{FLAGS}",
-        f"{POD}    env:\n    - name: ETCD_HEARTBEAT_INTERVAL\n      value: '100'\n{FLAGS}",
+        f"{POD}    env:\n    - name: ETCD_HEARTBEAT_INTERVL\n      value: '100'\n{FLAGS}",
     ),
     "the arguments of a pod": (
         "etcd.yaml",
-        f'{POD}    command: [etcd]\n    args: [--name=b, "--name=a", "--datadir=/d"]\n',
+        f'{POD}    command: [etcd]\n    args: [--name=a, "--name=a", "--datadir=/d"]\n',
         f'{POD}    command: [etcd]\n    args: ["--name=a", "--data-dir=/d"]\n',
     ),
     "an exported variable": (
@@ -91,11 +91,6 @@ CASES = {
         "cd /d && export ETCD_NAME=a && etcd --name=a --data-dir=/d\n",
         "cd /d && : && etcd --name=a --data-dir=/d\n",
     ),
-    "a command of the v2 API with a user": (
-        "clean.sh",
-        'etcdctl -u "$LOGIN" rm -r /old\n',
-        'etcdctl --user "$LOGIN" del --prefix /old\n',
-    ),
 }
 FORMS = {
     "plain": str.encode,
@@ -107,6 +102,8 @@ FORMS = {
 @pytest.mark.parametrize("case", CASES)
 def test_a_file_is_corrected_and_keeps_its_form(case, form, tmp_path):
     name, before, after = CASES[case]
+    if name.endswith(".sh") and form != "plain":
+        after = before  # a shell misreads it, so nothing is removed
     path = tmp_path / name
     path.write_bytes(FORMS[form](before))
     path.chmod(0o750)
@@ -117,7 +114,7 @@ def test_a_file_is_corrected_and_keeps_its_form(case, form, tmp_path):
 
 def test_lines_keep_their_own_ends_in_a_file_that_mixes_them(tmp_path):
     path = tmp_path / "etcd.conf.yml"
-    path.write_bytes(b"name: a\r\ndata-dir: /d\nheartbeat-intervl: 100\n")
+    path.write_bytes(b"name: a\r\ndata-dir: /d\nheartbeat-interval: 100ms\n")
     run("--fix", "--yes", str(path))
     assert path.read_bytes() == b"name: a\r\ndata-dir: /d\nheartbeat-interval: 100\n"
 
@@ -150,11 +147,29 @@ def test_a_byte_order_mark_hides_the_first_line_of_an_environment_file(tmp_path)
             "start.sh",
             "etcd --data-dir=/d --compaction-batch-limit=2 --experimental-compaction-batch-limit=3\n",
         ),
+        ("etcd.env", "ETCD_CA_FILE=ca.pem\n"),
+        ("etcd.env", "ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:2379,http://a.invalid:2379\n"),
+        ("etcd.env", "ETCD_AUTO_TLS=true\nETCD_CERT_FIL=/c\n"),
+        ("etcd.env", "ETCD_FORCE_NEW_CLUSTER=yes\n"),
+        ("etcd.env", "ETCD_DATA_DIR=\u201c/d\u201d\n"),
+        ("etcd.yml", f"{CONFIG}client-cert-auth: true\n"),
+        (
+            "etcd.yml",
+            "name: b\ninitial-advertise-peer-urls: http://a:1\ninitial-cluster: a=http://a:1,b=http://b:1\n",
+        ),
+        (
+            "etcd.service",
+            unit("Environment=ETCD_DATA_DIR=/d", "ExecStart=/bin/etcd", " --data-dir=/d"),
+        ),
+        ("etcd.service", unit("Environment=ETCD_DATA_DIR=/e") + START),
+        ("etcd.yaml", f"{POD}    command: [etcd, --quota-backend-bytes, 2GiB]\n"),
+        ("join.sh", "etcdctl member add a http://a:2380\n"),
+        ("clean.sh", "etcdctl rm -r /old\n"),
         ("lock.sh", "etcdctl mk /lock me\n"),
         ("lock.sh", "etcdctl update /lock me\n"),
     ],
 )
-def test_a_correction_never_overwrites_another_value(name, text, tmp_path):
+def test_a_guess_is_never_written(name, text, tmp_path):
     path = tmp_path / name
     path.write_text(text)
     said = run("--fix", "--yes", "--etcd", "3.7", str(path))
@@ -221,8 +236,8 @@ def test_edits_at_wrong_offsets_are_refused(tmp_path, monkeypatch):
         return Place(fragment.document, max(start - 1, 0), end - 1)
 
     monkeypatch.setattr("etcdpilot.features.lint.manifests.place_of", too_early)
-    name, before, _ = CASES["a configuration file"]
-    assert refusal(tmp_path / name, before.replace("'", ""))
+    name, before, _ = CASES["a map in one line"]
+    assert refusal(tmp_path / name, before)
 
 
 def test_a_file_that_was_saved_again_meanwhile_is_not_overwritten(tmp_path, monkeypatch):

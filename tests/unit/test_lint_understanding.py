@@ -9,7 +9,7 @@ import pytest
 
 from tests.lint_samples import FLAGS, SAMPLES, VARIABLES
 from tests.saved_forms import TEXTS
-from tests.unit.test_lint import found_in, run
+from tests.unit.test_lint import corrected, found_in, run
 
 
 def spelled_right(text):
@@ -22,12 +22,13 @@ def saved(folder, name, text):
 
 
 @pytest.mark.parametrize("sample", SAMPLES)
-def test_the_mistake_is_found_and_corrected_and_nothing_else(sample, tmp_path):
+def test_the_mistake_is_found_and_its_correction_is_only_suggested(sample, tmp_path):
     name, text = SAMPLES[sample]
     path = saved(tmp_path, name, text)
     said = json.loads(run(path, "-o", "json").output)
     assert [each["rule"] for each in said["findings"]] == ["LINT-001"]
-    assert (said["unchecked"], said["corrected"]) == ([], {path: spelled_right(text)})
+    assert (said["unchecked"], said["corrected"]) == ([], {})
+    assert said["suggested"] == {path: spelled_right(text)}
     done = run(saved(tmp_path, name, spelled_right(text)))
     assert (done.exit_code, done.output) == (0, "Nothing found.\n")
 
@@ -39,15 +40,28 @@ def test_the_mistake_is_found_in_every_saved_form(form, tmp_path):
 
 
 @pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("etcd.env", ""),
+        ("etcd.env", "# ETCD_LISTEN_PEER_URLS=a\n"),
+        ("override.conf", "[Service]\nLimitNOFILE=65536\n"),
+        ("service.yaml", "apiVersion: v1\nkind: Service\nmetadata: {name: etcd}\n"),
+        ("web.service", "[Service]\nExecStart=/bin/web --heartbeat-interval 1\n"),
+        ("compose.yml", "services:\n  web: {image: web}\n"),
+        ("guide.md", "```sh\nls\n```\n"),
+        pytest.param("large.yaml", f"a: {'b' * 2**21}\n", id="large"),
+    ],
+)
+def test_a_file_without_etcd_is_named_and_the_exit_code_is_0(name, text, tmp_path):
+    done = run(saved(tmp_path, name, text))
+    assert done.exit_code == 0
+    assert f"{name}: no option or command of etcd" in done.output
+
+
+@pytest.mark.parametrize(
     ("name", "text", "said"),
     [
-        ("etcd.env", "", "it is empty"),
-        ("etcd.env", "# ETCD_NAME=a\n", "nothing in it starts or calls etcd"),
-        ("notes.txt", "Remember to set up etcd.\n", "nothing in it starts or calls etcd"),
-        ("values.yaml", "etcd:\n  replicas: 3\n", "it is no configuration file of etcd"),
-        ("web.service", "[Service]\nExecStart=/bin/web\n", "read as a systemd unit"),
-        ("compose.yml", "services:\n  web: {image: web}\n", "read as a Compose file"),
-        ("guide.md", "```sh\nls\n```\n", "none of its code blocks"),
+        ("map.yaml", "kind: ConfigMap\ndata:\n  ETCD_SNAPSHOT_COUNT: a\n", ":3: not checked"),
         (
             "a.sh",
             "etcdctl get a\nlaunch --election-timeout 1\n",
@@ -90,9 +104,9 @@ def start(flags):
     ],
 )
 def test_one_finding_for_what_looks_right_but_is_read_otherwise(name, text, said, after, tmp_path):
-    done = run("--fix", "--yes", saved(tmp_path, name, text))
+    done = run(saved(tmp_path, name, text))
     assert said in done.output and "1 finding." in done.output
-    assert (tmp_path / name).read_text() == (after or text)
+    assert corrected(text, name) == (after or text)
 
 
 @pytest.mark.parametrize(

@@ -277,6 +277,10 @@ def test_availability_of_an_option_depends_on_the_patch_release():
         ("experimental-corrupt-check-time", V37, "corrupt-check-time"),
         ("corrupt-check-time", V35, "experimental-corrupt-check-time"),
         ("experimental-backend-bbolt-freelist-type", V35, "backend-bbolt-freelist-type"),
+        ("ca-file", V36, "trusted-ca-file"),
+        ("client-ca-file", V36, "trusted-ca-file"),
+        ("peer-ca-file", V36, "peer-trusted-ca-file"),
+        ("snapshot", V36, None),
         ("zzz", V36, None),
     ],
 )

@@ -128,11 +128,8 @@ def timer_path(file: schema.ClusterFile, place: int) -> Path:
 def why_unknown(key: str, version: Version | None) -> str:
     if not KEY.fullmatch(key):
         plain = key.lower().removeprefix("etcd_").replace("_", "-").lstrip("-")
-        return (
-            f"is not an option of etcd; write {plain}"
-            if KEY.fullmatch(plain)
-            else "is not an option of etcd"
-        )
+        if option(plain):
+            return f"is not an option of etcd; write {plain}"
     return why_unavailable(key, version)
 
 

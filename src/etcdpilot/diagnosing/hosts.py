@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, statuses_of
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command
-from etcdpilot.model.etcd.etcd_options import env_name, nearest, option
+from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -152,6 +152,8 @@ def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
         for variable, _ in host.process.environment:
             words = variable.removeprefix(PREFIX).lower().replace("_", "-")
             if not variable.startswith(PREFIX) or variable in NOT_OPTIONS or option(words):
+                continue
+            if words in FORMER_NAMES and version.line < (3, 4):
                 continue
             meant = option(nearest(words, version) or "")
             yield Finding(

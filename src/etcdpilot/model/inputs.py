@@ -54,6 +54,6 @@ FLANNEL_NETWORK = InputKind("flannel's network configuration", MIB, "`kv flannel
 CFSSL_JSON = InputKind("a JSON file for cfssl", MIB, "`pki gencert`, `pki sign`", 100)
 CONFD_TOML = InputKind("a TOML file of confd", 256 * KIB, "`confd.toml`, `conf.d/`", 100)
 CONFD_TEMPLATE = InputKind("a template of confd", 4 * MIB, "`templates/`")
-LINTED_FILE = InputKind("a file to check", 2 * MIB, "`lint`", 100)
+LINTED_FILE = InputKind("a file to check", 10 * MIB, "`lint`", 100)
 
 INPUT_KINDS = tuple(each for each in globals().values() if isinstance(each, InputKind))

@@ -60,6 +60,8 @@ START_RULES: tuple[Rule, ...] = (
     tls_rules.unused_automatic_tls,
     tls_rules.schemes,
 )
+# Their errors are about lines that the rules read as they are meant, and etcd does not.
+MISREADINGS = ("LINT-003", "LINT-005", "LINT-008")
 
 
 def check(documents: Sequence[Document], releases: Releases) -> list[LintFinding]:
@@ -76,8 +78,27 @@ def findings_in(texts: Texts, releases: Releases) -> list[LintFinding]:
         key = (each.option, each.place.document.name) if is_advice else (each.place, each.what)
         if not is_advice or (each.rule, each.option, key) not in unique:
             unique[each.rule, each.option, key] = each
-    found = map(with_safe_edits, unique.values())
+    found = with_certain_corrections(texts, list(map(with_safe_edits, unique.values())))
     return sorted(found, key=lambda each: (order[each.place.document.name], each.place.line))
+
+
+def with_certain_corrections(texts: Texts, found: list[LintFinding]) -> Iterator[LintFinding]:
+    """Make a guess of each correction that turns on a destructive option, or that removes an option
+    in favour of one that etcd may never get."""
+    errors = (each for each in found if each.severity is Severity.ERROR and not each.correction)
+    misread = {each.place.document for each in errors if each.rule in MISREADINGS}
+    for documents in map(documents_of, texts.starts):
+        if documents & misread:
+            misread |= documents
+    for finding in found:
+        name = finding.option.lower().replace("_", "-")
+        is_doubtful = any(edit.removes and edit.place.document in misread for edit in finding.edits)
+        is_guess = is_doubtful or name.endswith(tuple(option_rules.DESTRUCTIVE))
+        yield replace(finding, correction=None) if is_guess else finding
+
+
+def documents_of(start: EtcdStart) -> set[Document]:
+    return {start.fragment.document, *(each.place.document for each in start.settings)}
 
 
 def with_safe_edits(finding: LintFinding) -> LintFinding:
@@ -96,18 +117,14 @@ def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
     yield from saving_findings(texts)
     yield from unit_findings(texts)
     yield from variable_findings(texts)
+    named: dict[Document, Releases] = {}
     for start in texts.starts:
         wanted = (start.release,) if start.release and len(releases) > 1 else releases
-        yield from option_rules.unknown_options(start, wanted)
-        meant = option_rules.as_meant(start, wanted)
-        documents = {start.fragment.document, *(each.place.document for each in start.settings)}
-        is_proxy = start.value("proxy") in ("on", "readonly")  # and not a member
-        is_certain = not is_proxy and not any(each.has_branches for each in documents)
-        for rule in START_RULES if is_certain else OPTION_RULES:
-            yield from rule(meant, wanted)
+        named[start.fragment.document] = wanted
+        yield from start_findings(start, wanted)
     for command in texts.commands:
         if command.program in ("etcdctl", "etcdutl"):
-            yield from client_findings(command, releases)
+            yield from client_findings(command, named.get(command.fragment.document, releases))
     yield from shell_findings(texts, releases)
     yield from certificate_findings(texts)
     yield from pod_findings(texts)
@@ -119,6 +136,19 @@ def findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
         )
 
 
+def start_findings(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """Check a start as it is meant. What follows only from a guessed name is a guess too."""
+    yield from option_rules.unknown_options(start, releases)
+    meant = option_rules.as_meant(start, releases)
+    is_proxy = start.value("proxy") in ("on", "readonly")  # and not a member
+    is_certain = not is_proxy and not any(each.has_branches for each in documents_of(start))
+    for rule in START_RULES if is_certain else OPTION_RULES:
+        found = list(rule(meant, releases))
+        as_written = rule(start, releases) if found and meant != start else found
+        edits = {each.edits for each in as_written}
+        yield from (x if x.edits in edits else replace(x, correction=None) for x in found)
+
+
 def correct(documents: Sequence[Document], releases: Releases) -> list[Document]:
     """The texts with all corrections. A correction can show the next mistake, so it is repeated.
     Raises UnsafeCorrection if something else would change."""
@@ -126,11 +156,14 @@ def correct(documents: Sequence[Document], releases: Releases) -> list[Document]
     return correct_texts(texts, findings_in(texts, releases), releases)
 
 
-def correct_texts(texts: Texts, found: list[LintFinding], releases: Releases) -> list[Document]:
-    """The same for texts that were read, and their findings."""
+def correct_texts(
+    texts: Texts, found: list[LintFinding], releases: Releases, *, with_guesses: bool = False
+) -> list[Document]:
+    """The same for texts that were read, and their findings. A result with guesses is only for
+    showing."""
     kinds = texts.kinds
     for _ in range(10):
-        made = compatible(found)
+        made = compatible(each for each in found if each.correction or with_guesses)
         changed = tuple(corrected(each, made) for each in texts.documents)
         if changed == texts.documents:
             break

@@ -56,6 +56,8 @@ KUBERNETES_KEYS = """configmaps daemonsets deployments events leases minions nam
 def client_findings(command: ShellCommand, releases: Releases) -> Iterator[LintFinding]:
     """Everything about one call of etcdctl or etcdutl."""
     verb = command_word(command)
+    if releases[-1].line < (3, 4):
+        return  # its etcdctl uses the v2 API
     if command.program == "etcdctl":
         yield from old_api(command, verb)
     yield from variables_and_flags(command)
@@ -179,7 +181,7 @@ def old_arguments(command: ShellCommand, verb: Word) -> Iterator[LintFinding]:
     if [word.text for word in words[:2]] not in (["member", "add"], ["member", "update"]):
         return
     url = next((word for word in words[2:] if re.match(r"https?://", word.text)), None)
-    if url is not None:
+    if url is not None and words[words.index(url) - 1].text not in ("--peer-urls", *WITH_VALUE):
         place = command.fragment.place(url.start, url.end)
         yield LintFinding(
             "LINT-007",

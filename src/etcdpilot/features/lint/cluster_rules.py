@@ -110,6 +110,15 @@ def own_entry(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         wanted = start.urls("initial-advertise-peer-urls")
         if set(map(_plain, wanted)) != set(map(_plain, urls)):
             right = ",".join(urls)
+            remedy = f"Write {right}, or correct initial-cluster on all members."
+            edit = advertised.with_value(right)
+            owner = next((member for member, url in start.peers if url in wanted), name)
+            listens_there = set(urls) & set(start.urls("listen-peer-urls"))
+            if owner != name and not listens_there and (own_name := start.find("name")):
+                remedy = (
+                    f"That is the URL of {owner}. If this is that member, set the name to {owner}."
+                )
+                edit = own_name.with_value(owner)
             yield LintFinding(
                 "LINT-004",
                 Severity.ERROR,
@@ -117,8 +126,8 @@ def own_entry(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 advertised.written,
                 f"is {advertised.value}, but initial-cluster has {name}={right}",
                 "A new member does not start if the two differ.",
-                f"Write {right}, or correct initial-cluster on all members.",
-                edits=(advertised.with_value(right),),
+                remedy,
+                edits=(edit,),
             )
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import signal
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
@@ -55,7 +55,7 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
     from etcdpilot.features.lint.checking import correct_texts, findings_in
     from etcdpilot.features.lint.reading import read_documents
     from etcdpilot.features.lint.starts import read
-    from etcdpilot.features.lint.understanding import unchecked
+    from etcdpilot.features.lint.understanding import unchecked, without_etcd
     from etcdpilot.features.lint.verifying import UnsafeCorrection
 
     releases = wanted_releases(release)
@@ -64,18 +64,28 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
         texts = read(documents)
         found = findings_in(texts, releases)
         gaps = unchecked(texts, found, files)
+        unrelated = [name for name in without_etcd(texts, found, gaps) if name in files]
         try:
-            pairs = list(zip(documents, correct_texts(texts, found, releases), strict=True))
-            unsafe = None
+            corrected, unsafe = correct_texts(texts, found, releases), None
         except UnsafeCorrection as error:
-            pairs, unsafe = [], error
-    changed = [(old, new) for old, new in pairs if old != new]
+            corrected, unsafe = documents, error
+        guessed = corrected
+        if any(each.edits and not each.correction for each in found):
+            with suppress(UnsafeCorrection):
+                guessed = correct_texts(texts, found, releases, with_guesses=True)
+    changed, suggested = differing(documents, corrected), differing(corrected, guessed)
     if call.wants_json:
         from etcdpilot.console.documents import dump
 
-        click.echo(dump(as_document(found, changed) | {"unchecked": list(map(asdict, gaps))}))
+        document = as_document(found, changed)
+        document["suggested"] = {new.name: new.text for _, new in suggested}
+        document["unchecked"] = list(map(asdict, gaps))
+        document["without_etcd"] = unrelated
+        click.echo(dump(document))
     else:
-        lines = [as_text(found, changed, fix=fix)] if found or not gaps else []
+        for name in unrelated:
+            click.echo(f"{clean(name)}: no option or command of etcd was found in it.")
+        lines = [as_text(found, changed, suggested, fix=fix)] if found or not gaps else []
         click.echo("\n".join((*map(gap_text, gaps), *lines)))
     if fix and unsafe:
         raise unsafe
@@ -83,6 +93,10 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
         write(changed, yes=call.yes)
     if found or gaps:
         sys.exit(1 if found else SpecError.exit_code)
+
+
+def differing(before: list[Document], after: list[Document]) -> list[tuple[Document, Document]]:
+    return [(old, new) for old, new in zip(before, after, strict=True) if old != new]
 
 
 @contextmanager
@@ -137,7 +151,11 @@ def write(changed: list[tuple[Document, Document]], *, yes: bool) -> None:
 
 
 def as_text(
-    found: list[LintFinding], changed: list[tuple[Document, Document]], *, fix: bool
+    found: list[LintFinding],
+    changed: list[tuple[Document, Document]],
+    suggested: Sequence[tuple[Document, Document]] = (),
+    *,
+    fix: bool,
 ) -> str:
     if not found:
         return "Nothing found."
@@ -153,10 +171,14 @@ def as_text(
         lines += [f"    {clean(shown(each.remedy))}"] if each.remedy else []
         last = each.why
     for old, new in changed:
-        lines += ["", *(coloured(clean(line)) for line in difference(old, new))]
+        lines += ["", *(coloured(clean(line)) for line in difference(old, new, "corrected"))]
+    for old, new in suggested:
+        lines += ["", *(coloured(clean(line)) for line in difference(old, new, "suggested"))]
     lines += ["", f"{plural(len(found), 'finding')}. {more_about([found[0].rule])}"]
     if changed and not fix:
         lines.append("To write the corrections, add --fix.")
+    if suggested:
+        lines.append("--fix does not write suggestions. Check them, and edit the file yourself.")
     return "\n".join(lines)
 
 
@@ -169,7 +191,7 @@ def coloured(line: str) -> str:
     return click.style(line, fg=colour) if colour else line
 
 
-def difference(old: Document, new: Document) -> list[str]:
+def difference(old: Document, new: Document, title: str) -> list[str]:
     """Both texts as `diff -u` shows them, with one line around each change."""
     from etcdpilot.libs.saved_text import changed_lines
 
@@ -179,7 +201,7 @@ def difference(old: Document, new: Document) -> list[str]:
         if not groups or gone.start - groups[-1][-1][0].stop > 2:
             groups.append([])
         groups[-1].append((gone, come))
-    lines = [f"--- {old.name}", f"+++ {new.name} (corrected)"]
+    lines = [f"--- {old.name}", f"+++ {new.name} ({title})"]
     for group in groups:
         at, new_start = (max(0, each.start - 1) for each in group[0])
         end, new_end = (

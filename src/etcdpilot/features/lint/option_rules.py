@@ -10,10 +10,12 @@ from dataclasses import replace
 from etcdpilot.features.lint.fragments import FragmentKind
 from etcdpilot.features.lint.releases import Releases, named
 from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
-from etcdpilot.features.lint.texts import Edit, LintFinding, Place
+from etcdpilot.features.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.features.lint.value_rules import GO_BOOLEANS
 from etcdpilot.model.etcd.etcd_options import (
     BY_NAME,
+    FORMER_NAMES,
+    IGNORED_FLAGS,
     available,
     nearest,
     option,
@@ -38,15 +40,19 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             continue
         if "$" in setting.option:
             continue  # the name is filled in
+        if setting.option in FORMER_NAMES:
+            yield from former_name(setting, start, releases)
+            continue
         close = nearest(setting.option, releases[-1])
         meant = close and spelled(setting, close)
         edits = (renamed(setting, close),) if close else ()
-        remedy = f"Write {meant}." if meant else "Remove it."
+        remedy = f"Did you mean {meant}?" if meant else "Remove it."
         if close and names[close] > 1:
             edits, remedy = (), f"{meant} is set as well. Keep one value, under that name."
         elif close in DESTRUCTIVE:
             edits, remedy = (), f"Remove it. As {meant}, it would {DESTRUCTIVE[close]}."
         if setting.source is SettingSource.FLAG:
+            is_certain = close and _letters(close) == _letters(setting.option)
             yield LintFinding(
                 "LINT-001",
                 Severity.ERROR,
@@ -56,6 +62,7 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
                 "etcd does not start with an option that it does not have.",
                 remedy,
                 edits=edits if close else (setting.removal,),
+                correction=Correction.FLAG_PUNCTUATION if is_certain else None,
             )
         elif close in ("data-dir", "wal-dir"):
             # etcd has used its default, so a correction alone would give it an empty directory.
@@ -80,6 +87,39 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             )
 
 
+def _letters(name: str) -> str:
+    return name.lower().replace("-", "").replace("_", "")
+
+
+def former_name(setting: Setting, start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """Report a name from before 3.4. Under its new name, a line that etcd has ignored would take
+    effect, so that is only suggested."""
+    is_ca = setting.option.endswith("ca-file")
+    if is_ca and releases[-1].line < (3, 4):
+        return
+    new_name = FORMER_NAMES[setting.option] or ""
+    successor = start.find(new_name)
+    stops = setting.source is SettingSource.FLAG and setting.option not in IGNORED_FLAGS
+    edits: tuple[Edit, ...] = (setting.removal,)
+    remedy = f"Remove it: {successor.written} is set." if successor else "Remove it."
+    if new_name and not successor:
+        edits = (renamed(setting, new_name),) if is_ca else ()  # other values have a new form
+        effect = ", with which etcd demands certificates of this CA" if is_ca else ""
+        remedy = f"Remove it, or use {spelled(setting, new_name)}{effect}."
+    is_copy = successor and (successor.source, successor.value) == (setting.source, setting.value)
+    yield LintFinding(
+        "LINT-001",
+        Severity.ERROR if stops else Severity.WARNING,
+        setting.place,
+        setting.written,
+        "was removed in etcd 3.4" if is_ca else "is an option from before etcd 3",
+        "etcd does not start with it." if stops else "etcd ignores it.",
+        remedy,
+        edits=edits,
+        correction=Correction.FORMER_NAME_BESIDE_NEW if is_copy and not stops else None,
+    )
+
+
 def meant_names(start: EtcdStart, release: Version) -> Counter[str | None]:
     """How many settings have each name, or would get it. With more than one, a new name would
     silently choose between two values."""
@@ -93,7 +133,7 @@ def as_meant(start: EtcdStart, releases: Releases) -> EtcdStart:
 
     def meant(setting: Setting) -> Setting:
         close = None if option(setting.option) else nearest(setting.option, releases[-1])
-        if not close or names[close] > 1 or close in DESTRUCTIVE:
+        if not close or names[close] > 1 or close in DESTRUCTIVE or setting.option in FORMER_NAMES:
             return setting
         return replace(setting, option=close)
 
@@ -122,7 +162,7 @@ def missing_in_some_releases(start: EtcdStart, releases: Releases) -> Iterator[L
             f"etcd {named(bad, releases) or bad[-1]} {outcome} it.",
             _advice(setting, bad[-1]),
             named(bad, releases),
-            _replacement(setting, known, releases),
+            *_replacement(setting, known, releases),
         )
 
 
@@ -135,33 +175,51 @@ def _advice(setting: Setting, release: Version) -> str:
     return f"For such a release, write {spelled(setting, name)}{shown}."
 
 
-def _replacement(setting: Setting, known: list[Setting], releases: Releases) -> tuple[Edit, ...]:
-    """A correction that holds for all releases that are asked about."""
-    if setting.value is not None and setting.value == BY_NAME[setting.option].default:
-        return (setting.removal,)
-    new = translated({setting.option: setting.value or "true"}, releases[-1])
-    (name,) = new
+def _replacement(
+    setting: Setting, known: list[Setting], releases: Releases
+) -> tuple[tuple[Edit, ...], Correction | None]:
+    """Find edits that hold for all releases that are asked about. Only flags are renamed for
+    certain: elsewhere, etcd has ignored the old name."""
+    values = {each.value for each in known if each.option == setting.option}
+    if setting.value is not None and values == {BY_NAME[setting.option].default}:
+        return (setting.removal,), Correction.REMOVED_DEFAULT
+    ((name, value),) = translated({setting.option: setting.value or "true"}, releases[-1]).items()
     if name == setting.option or not all(available(name, each) for each in releases):
-        return ()
-    if name != "feature-gates":
-        return () if any(each.option == name for each in known) else (renamed(setting, name),)
-    return _as_gates(known, releases[-1])
+        return (), None
+    changed = [setting]
+    if name == "feature-gates":
+        changed = _gates_among(known, releases[-1])
+        edits = _as_gates(changed, releases[-1])
+    elif any(each.option == name for each in known):
+        return (), None
+    elif setting.option == "debug":
+        edits = (_rewritten(setting, name, value),)
+    else:
+        edits = (renamed(setting, name),)
+    is_certain = all(each.source is SettingSource.FLAG and each.value for each in changed)
+    return edits, Correction.RENAMED_FLAG if is_certain else None
 
 
-def _as_gates(known: list[Setting], release: Version) -> tuple[Edit, ...]:
-    """All that have become feature gates, in one option: of two, only the last would count."""
-    gates = [
+def _gates_among(known: list[Setting], release: Version) -> list[Setting]:
+    return [
         each
         for each in known
         if each.option == "feature-gates"
         or (BY_NAME[each.option].gate and not available(each.option, release))
     ]
+
+
+def _as_gates(gates: list[Setting], release: Version) -> tuple[Edit, ...]:
+    """All that have become feature gates, in one option: of two, only the last would count."""
     together = translated({each.option: each.value or "true" for each in gates}, release)
-    separator = ": " if gates[0].source is SettingSource.CONFIG else "="
-    text = f"{spelled(gates[0], 'feature-gates')}{separator}{together['feature-gates']}"
-    first = gates[0]
-    place = first.place if first.source is SettingSource.CONFIG else _without_quotes(first.place)
-    return (Edit(place, text), *(each.removal for each in gates[1:]))
+    first = _rewritten(gates[0], "feature-gates", together["feature-gates"])
+    return (first, *(each.removal for each in gates[1:]))
+
+
+def _rewritten(setting: Setting, name: str, value: str) -> Edit:
+    if setting.source is SettingSource.CONFIG:
+        return Edit(setting.place, f"{name}: {value}")
+    return Edit(_without_quotes(setting.place), f"{spelled(setting, name)}={value}")
 
 
 def _without_quotes(place: Place) -> Place:
@@ -195,12 +253,21 @@ def stray_words(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         why = f"etcd stops with: '{place.text}' is not a valid flag."
         earlier = bisect_right(flags, place.start, key=lambda each: each.place.end)
         before = flags[earlier - 1] if earlier else None
-        if before and place.text in GO_BOOLEANS and _is_next(before.place, place):
+        lacks_value = before and before.place.text == before.written
+        if before and lacks_value and place.text in GO_BOOLEANS and _is_next(before.place, place):
             what = f"has its value {place.text} as a separate word"
             remedy = f"Write {before.written}={place.text}."
             edits = (Edit(before.place.until(place), f"{before.written}={place.text}"),)
             yield LintFinding(
-                "LINT-002", Severity.ERROR, place, before.written, what, why, remedy, edits=edits
+                "LINT-002",
+                Severity.ERROR,
+                place,
+                before.written,
+                what,
+                why,
+                remedy,
+                edits=edits,
+                correction=Correction.SEPARATE_BOOLEAN,
             )
         else:
             what = "is not an option and not the value of one"

@@ -15,7 +15,7 @@ from etcdpilot.features.lint.manifests import (
     scalar,
 )
 from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Edit, LintFinding
+from etcdpilot.features.lint.texts import Correction, Edit, LintFinding
 from etcdpilot.model.findings import Severity
 
 KEEPS_RUNNING = "/health?exclude=NOSPACE&serializable=true"
@@ -43,6 +43,7 @@ def liveness(fragment: Fragment, container: Node) -> Iterator[LintFinding]:
             "Kubernetes then restarts etcd again and again, so it cannot be repaired.",
             f"Write {KEEPS_RUNNING}.",
             edits=(Edit(place, f'"{KEEPS_RUNNING}"'),),
+            correction=Correction.LIVENESS_PATH,
         )
 
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from etcdpilot.features.lint.fragments import Fragment, FragmentKind
 from etcdpilot.features.lint.masking import LOOKALIKE
 from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Edit, LintFinding, Place
+from etcdpilot.features.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.features.lint.understanding import understood_lines
 from etcdpilot.features.lint.units import variables_in
 from etcdpilot.libs.saved_text import encoding_of
@@ -35,6 +35,8 @@ def lookalikes(texts: Texts) -> Iterator[LintFinding]:
     """The other rules have read them as what they look like."""
     suspects = [each for each in texts.documents if not each.text.isascii()]
     understood = understood_lines(texts) if suspects else {}
+    places = (each.place for start in texts.starts for each in start.settings)
+    option_starts = {(place.document, place.start) for place in places}
     for document in suspects:
         for found in LOOKALIKE.finditer(document.text):
             place = Place(document, *found.span())
@@ -55,6 +57,9 @@ def lookalikes(texts: Texts) -> Iterator[LintFinding]:
                 "Programs take it for a part of a word.",
                 "Write a plain space." if plain.isspace() else f"Write {plain}.",
                 edits=(Edit(place, plain),),
+                correction=Correction.LONG_DASH
+                if (document, place.start) in option_starts
+                else None,
             )
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from etcdpilot.features.lint.releases import Releases, failing, named
 from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
-from etcdpilot.features.lint.texts import Edit, LintFinding, Place
+from etcdpilot.features.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.model.findings import Severity
 
 SECURITY = ("cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "auto-tls")
@@ -21,6 +21,10 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         if setting.source is SettingSource.VARIABLE and other:
             is_passed_on = re.search(rf"\$[{{(]?{re.escape(setting.name)}\b", other.place.text)
             keep, going = ("variable", other) if is_passed_on else ("flag", setting)
+            is_certain = setting.value is not None and setting.value == other.value
+            if is_passed_on:  # in a script, sudo may keep the variable from etcd
+                is_whole_value = other.value_place.text.strip("\\\"'${}()") == setting.name
+                is_certain = start.is_service and (is_certain or is_whole_value)
             yield LintFinding(
                 "LINT-003",
                 Severity.ERROR,
@@ -30,8 +34,10 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 "etcd does not start if an option is set in both places, even with the same value.",
                 f"Keep the {keep}, and remove {going.written}.",
                 edits=(going.removal,),
+                correction=Correction.FLAG_AND_VARIABLE if is_certain else None,
             )
         elif setting.source is SettingSource.FLAG and other is not setting and other:
+            is_certain = setting.value is not None and setting.value == other.value
             yield LintFinding(
                 "LINT-003",
                 Severity.WARNING,
@@ -39,6 +45,7 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 setting.written,
                 "is set twice; only the last one counts",
                 edits=(setting.removal,),
+                correction=Correction.REPEATED_FLAG if is_certain else None,
             )
 
 

@@ -7,6 +7,7 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from functools import cached_property
 from typing import Generic, TypeVar
 
@@ -150,10 +151,31 @@ class Edit:
     statement: Statement | None = None
 
 
+class Correction(Enum):
+    """The kinds of edits that `--fix` writes. Either etcd does the same afterwards, or the text
+    fails and can mean only one thing. Tests start a real etcd on each kind."""
+
+    FLAG_PUNCTUATION = auto()
+    FORMER_NAME_BESIDE_NEW = auto()
+    REMOVED_DEFAULT = auto()
+    RENAMED_FLAG = auto()
+    SEPARATE_BOOLEAN = auto()
+    VALUE_NOTATION = auto()
+    COMPACTION_MODE = auto()
+    FLAG_AND_VARIABLE = auto()
+    REPEATED_FLAG = auto()
+    UNUSED_AUTO_TLS = auto()
+    LONG_DASH = auto()
+    COMMENT_IN_VALUE = auto()
+    BACKSLASH = auto()
+    LIVENESS_PATH = auto()
+
+
 @dataclass(frozen=True, slots=True)
 class LintFinding:
     """Something that would fail, or work differently than it looks. `option` is written as in the
-    file. `releases` is empty if it holds for all releases of etcd."""
+    file. `releases` is empty if it holds for all releases of etcd. Without a `correction`, the
+    `edits` are a guess, which is shown and never written."""
 
     rule: str
     severity: Severity
@@ -164,6 +186,7 @@ class LintFinding:
     remedy: Advice = ""
     releases: str = ""
     edits: tuple[Edit, ...] = ()
+    correction: Correction | None = None
 
 
 def compatible(findings: Iterable[LintFinding]) -> list[LintFinding]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from etcdpilot.features.lint.cluster_rules import LOOPBACK, host
 from etcdpilot.features.lint.releases import Releases
 from etcdpilot.features.lint.settings import EtcdStart
-from etcdpilot.features.lint.texts import LintFinding
+from etcdpilot.features.lint.texts import Correction, LintFinding
 from etcdpilot.model.findings import Severity
 
 LISTENING = (("", "listen-client-urls"), ("peer-", "listen-peer-urls"))
@@ -70,6 +70,7 @@ def unused_automatic_tls(start: EtcdStart, releases: Releases) -> Iterator[LintF
                 f"has no effect, because {certificate.option} is set",
                 remedy="Remove it.",
                 edits=(automatic.removal,),
+                correction=Correction.UNUSED_AUTO_TLS if certificate.value else None,
             )
 
 

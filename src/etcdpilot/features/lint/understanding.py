@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -13,11 +14,13 @@ from etcdpilot.features.lint.texts import Document, LintFinding, Place
 
 TOOLS = ("etcdctl", "etcdutl", "etcdpilot")
 SEARCHING = ("grep", "sed", "awk", "pgrep")
+ABOUT_ETCD = re.compile("etcd|ETCD|(?:client|peer)-urls|initial-cluster")
+OPTION_ANYWHERE = re.compile(rf"{OF_MEMBERS.pattern}|listen-(?:client|peer)-urls(?=:)")
 
 
 @dataclass(frozen=True, slots=True)
 class Unchecked:
-    """`line` is 0 if it is the whole file."""
+    """A line that may concern etcd, and that no rule has seen."""
 
     file: str
     line: int
@@ -27,7 +30,7 @@ class Unchecked:
 def unchecked(
     texts: Texts, findings: Iterable[LintFinding], named: Sequence[str]
 ) -> list[Unchecked]:
-    """At most one for each file. One that was not `named`, but read for a unit, may be empty."""
+    """Name at most one place for each file. One of an unknown kind counts only if it was `named`."""
     understood = understood_lines(texts)
     for each in findings:
         understood[each.place.document].add(each.place.line)
@@ -37,17 +40,21 @@ def unchecked(
         parts[fragment.document].append(fragment)
     broken = {each.place.document: each for each in texts.broken if each.place.document.is_template}
     for document in texts.documents:
+        if not ABOUT_ETCD.search(f"{document.name.rpartition('/')[2]} {document.text}"):
+            continue
         if document in broken and not document.name.endswith(".md"):
             why = "this template is not YAML until it is filled in; check what it produces"
             found.append(Unchecked(document.name, broken[document].place.line, why))
             continue
         lines = understood[document]
         missed = next((place for part in parts[document] for place in flags_of(part, lines)), None)
+        is_unknown = not parts[document] and not document.name.endswith((".md", ".markdown"))
+        if is_unknown and document.name in named:
+            places = (Place(document, *x.span()) for x in OPTION_ANYWHERE.finditer(document.text))
+            missed = next((place for place in places if not place.is_in_comment), None)
         if missed is not None:
             why = f"{missed.text} is an option of etcd, but it is not clear how it gets to etcd"
             found.append(Unchecked(document.name, missed.line, why))
-        elif not lines and document.name in named:
-            found.append(Unchecked(document.name, 0, why_not(document, parts[document])))
     return found
 
 
@@ -91,14 +98,8 @@ def flags_of(fragment: Fragment, understood: set[int]) -> Iterator[Place]:
             yield place
 
 
-def why_not(document: Document, parts: list[Fragment]) -> str:
-    if not document.text.strip():
-        return "it is empty"
-    if document.name.endswith((".md", ".markdown")):
-        return "none of its code blocks starts or calls etcd"
-    if not parts:
-        return "it is no configuration file of etcd, manifest, Compose file or file for cfssl"
-    kind = parts[0].kind
-    if kind is FragmentKind.ENVIRONMENT:
-        return "it sets no variable of etcd"
-    return f"it was read as {kind.value}, and nothing in it starts or calls etcd"
+def without_etcd(texts: Texts, findings: list[LintFinding], gaps: list[Unchecked]) -> list[str]:
+    """Name the files in which there was nothing to check."""
+    understood = understood_lines(texts)
+    reported = {each.file for each in gaps} | {each.place.document.name for each in findings}
+    return [x.name for x in texts.documents if not understood[x] and x.name not in reported]

@@ -10,11 +10,11 @@ from math import inf
 from pathlib import PurePosixPath
 
 from etcdpilot.features.lint.fragments import FragmentKind
-from etcdpilot.features.lint.settings import PLACEHOLDER, EtcdStart
+from etcdpilot.features.lint.settings import PLACEHOLDER, EtcdStart, SettingSource
 from etcdpilot.features.lint.starts import (
     Texts,
 )
-from etcdpilot.features.lint.texts import Document, Edit, LintFinding, Place
+from etcdpilot.features.lint.texts import Correction, Document, Edit, LintFinding, Place
 from etcdpilot.features.lint.units import Unit, UnitSetting, command_words
 from etcdpilot.model.advice import Command
 from etcdpilot.model.findings import Severity
@@ -40,7 +40,7 @@ def unit_findings(texts: Texts) -> Iterator[LintFinding]:
         start = next(entries, None)
         if start is None:
             continue
-        yield from broken_lines(unit)
+        yield from broken_lines(unit, starts[unit.fragment])
         yield from shell_syntax(unit, start)
         yield from endless_restarts(unit)
         yield from own_conflict(unit)
@@ -51,9 +51,13 @@ def unit_findings(texts: Texts) -> Iterator[LintFinding]:
             )
 
 
-def broken_lines(unit: Unit) -> Iterator[LintFinding]:
+def broken_lines(unit: Unit, starts: list[EtcdStart]) -> Iterator[LintFinding]:
     """A backslash too many or too few."""
+    # Behind a flag with its value, etcd refuses any other word. Elsewhere, the word may be meant.
+    flags = (x for start in starts for x in start.settings if x.source is SettingSource.FLAG)
+    flag_ends = {each.place.end for each in flags if each.place.text != each.written}
     for place in unit.joined:
+        stops_etcd = place.text.strip() and flag_ends & {place.start, place.start - len(" \\")}
         text = place.document.text
         next_line = line_at(place.document, text.find("\n", place.start) + 1)
         if place.text.lstrip().startswith("\\"):
@@ -76,7 +80,15 @@ def broken_lines(unit: Unit) -> Iterator[LintFinding]:
             (word.partition("=")[0] for word in line if word.startswith("-")), "ExecStart"
         )
         yield LintFinding(
-            "LINT-005", Severity.ERROR, place, option, what, why, remedy, edits=(Edit(place, ""),)
+            "LINT-005",
+            Severity.ERROR,
+            place,
+            option,
+            what,
+            why,
+            remedy,
+            edits=(Edit(place, ""),),
+            correction=Correction.BACKSLASH if stops_etcd else None,
         )
     for place in unit.cut:
         line_start = place.end + 1

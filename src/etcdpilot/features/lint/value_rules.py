@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
+from etcdpilot.features.lint.fragments import FragmentKind
 from etcdpilot.features.lint.releases import EVERY_LINE, Releases, failing, named
 from etcdpilot.features.lint.settings import EtcdStart, Setting, SettingSource
-from etcdpilot.features.lint.texts import LintFinding
+from etcdpilot.features.lint.texts import Correction, LintFinding
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.etcd.etcd_option_table import Option, OptionKind
 from etcdpilot.model.etcd.etcd_options import (
@@ -55,6 +56,7 @@ def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
         if bad:
             wrong, right = native_problem(setting, bad[-1])
             starts = all(is_tolerated(setting, one) for one in bad)
+            is_certain = found.kind is not OptionKind.URLS and _can_be_replaced(setting, start)
             yield LintFinding(
                 "LINT-002",
                 Severity.WARNING if starts else Severity.ERROR,
@@ -67,11 +69,21 @@ def values(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
                 if len(bad) < len(having) or len(releases) == 1
                 else "",
                 edits=(setting.with_value(right),) if right else (),
+                correction=Correction.VALUE_NOTATION if is_certain else None,
             )
         elif why := why_not_meant(setting.option, setting.value):
             yield LintFinding(
                 "LINT-002", Severity.WARNING, setting.value_place, setting.written, why
             )
+
+
+def _can_be_replaced(setting: Setting, start: EtcdStart) -> bool:
+    """Tell whether the value itself is written there. In the YAML of a container, it must also stay
+    a text when it becomes a number."""
+    place = setting.value_place
+    is_container = start.fragment.kind in (FragmentKind.POD, FragmentKind.COMPOSE)
+    is_in_text = place.document.text[place.start - 1] in "=\"'"
+    return str(setting.value) in place.text and (is_in_text or not is_container)
 
 
 def is_tolerated(setting: Setting, release: Version) -> bool:
@@ -174,10 +186,10 @@ def _on_all_addresses(value: str) -> str:
         urls = [MemberUrl.parse(url.strip()) for url in value.split(",")]
     except ValueError:
         return ""
-    hosts = [
-        url.host if is_address(url.host) or url.host == "localhost" else "0.0.0.0" for url in urls
-    ]
-    right = [str(replace(url, host=host)) for url, host in zip(urls, hosts, strict=True)]
+    # etcd cannot listen on one address of a port, and on all of them as well.
+    ports = {url.port for url in urls if not is_address(url.host) and url.host != "localhost"}
+    widened = [replace(url, host="0.0.0.0") if url.port in ports else url for url in urls]
+    right = map(str, widened)
     return ",".join(dict.fromkeys(right))
 
 
@@ -201,6 +213,7 @@ def compaction_mode(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             "Add auto-compaction-mode: periodic.",
             named(bad, releases),
             start.adding("auto-compaction-mode", "periodic"),
+            None if is_number else Correction.COMPACTION_MODE,
         )
 
 

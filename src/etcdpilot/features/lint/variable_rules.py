@@ -7,8 +7,11 @@ from collections.abc import Iterator
 
 from etcdpilot.features.lint.fragments import LINE_OF_VARIABLES, Fragment, FragmentKind
 from etcdpilot.features.lint.starts import Texts
-from etcdpilot.features.lint.texts import Edit, LintFinding
+from etcdpilot.features.lint.texts import Correction, Edit, LintFinding
 from etcdpilot.features.lint.units import split_comment
+from etcdpilot.features.lint.value_rules import NUMBERS
+from etcdpilot.model.etcd.etcd_option_table import OptionKind
+from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.findings import Severity
 
 # A member that runs uses the value with the comment, and would lose its data with another one.
@@ -50,6 +53,8 @@ def comment_in_value(fragment: Fragment, line: re.Match[str]) -> Iterator[LintFi
     if line["name"] in NAME_ITS_DATA:
         edits = ()
         remedy += " If the member has run with this line, first see where its data is."
+    known = option(line["name"].removeprefix("ETCD_").lower().replace("_", "-"))
+    is_refused = known and known.kind in (OptionKind.BOOL, OptionKind.DURATION, *NUMBERS)
     yield LintFinding(
         "LINT-005",
         Severity.ERROR,
@@ -59,6 +64,7 @@ def comment_in_value(fragment: Fragment, line: re.Match[str]) -> Iterator[LintFi
         "systemd and Docker make the comment a part of the value.",
         remedy,
         edits=edits,
+        correction=Correction.COMMENT_IN_VALUE if is_refused else None,
     )
 
 

@@ -6,10 +6,8 @@ every release tag from 3.1.0 to 3.7.1, and from each binary's own `--help`; a te
 row with every etcd that this machine has. `--help` alone does not prove it: 3.7 lists `discovery`
 and `discovery-proxy` and refuses both, and 3.4 hides some it takes.
 
-Left out: `--version` and `--help` (they start nothing), and the names that etcd swallows for the
-sake of releases before 3.0 (`cluster-active-size`, `peer-heartbeat-interval`, `snapshot` and ten
-more), which do nothing. `ca-file` and `peer-ca-file`, which 3.4 removed, are read as their
-successors: see `rendering/running.py`.
+Left out: `--version` and `--help` (they start nothing), and the names of `FORMER_NAMES` in
+`etcd_options.py`.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from difflib import get_close_matches
 from functools import cache
@@ -26,6 +27,26 @@ __all__ = [
 
 TRUE = ("true", "t", "1")
 BY_NAME = {option.name: option for option in OPTIONS}
+# Names from before 3.4, and the options that took their place. etcd still accepts the first group
+# as flags, without any effect.
+IGNORED_FLAGS = {
+    "config": "config-file",
+    "peer-election-timeout": "election-timeout",
+    "peer-heartbeat-interval": "heartbeat-interval",
+    **dict.fromkeys(("cluster-active-size", "cluster-remove-delay", "cluster-sync-interval")),
+    **dict.fromkeys(("max-result-buffer", "max-retry-attempts", "retry-interval")),
+    **dict.fromkeys(("force", "snapshot", "v", "vv")),
+}
+FORMER_NAMES = IGNORED_FLAGS | {
+    "addr": "advertise-client-urls",
+    "bind-addr": "listen-client-urls",
+    "ca-file": "trusted-ca-file",
+    "peer-addr": "initial-advertise-peer-urls",
+    "peer-bind-addr": "listen-peer-urls",
+    "peer-ca-file": "peer-trusted-ca-file",
+    "peers": "initial-cluster",
+    "peers-file": "initial-cluster",
+}
 
 
 def option(name: str) -> Option | None:
@@ -53,9 +74,12 @@ def gates_for(version: Version) -> tuple[str, ...]:
 @cache
 def nearest(name: str, version: Version) -> str | None:
     """The most similar option of that release. A renamed option is found by its old name."""
-    known = BY_NAME.get(name)
-    if known is not None and (sibling := _name_in(known, version)) is not None:
-        return sibling
+    if name in BY_NAME:
+        return _name_in(BY_NAME[name], version)
+    if name in FORMER_NAMES:
+        return FORMER_NAMES[name]
+    if re.search(r"(?:^|[-_])ca[-_]?(?:cert|crt|fi|path|$)", name):  # by spelling, it is the CRL
+        return "peer-trusted-ca-file" if "peer" in name else "trusted-ca-file"
     close = get_close_matches(name, [each.name for each in options_for(version)], n=1, cutoff=0.7)
     return close[0] if close else None
 
