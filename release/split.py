@@ -22,6 +22,7 @@ FILES = (
     "etcdpilot/etcd/*",
     "etcdpilot/files/__init__.py",
     "etcdpilot/files/pem_files.py",
+    "etcdpilot/files/misplaced_secrets.py",
     "etcdpilot/files/reading.py",
     "etcdpilot/libs/__init__.py",
     "etcdpilot/libs/key_value.py",

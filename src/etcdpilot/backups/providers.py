@@ -11,6 +11,7 @@ from enum import Enum
 from pathlib import Path
 from typing import Any
 
+from etcdpilot.files.misplaced_secrets import require_paths_in
 from etcdpilot.model.errors import SpecError
 
 Environment = Mapping[str, str]
@@ -76,6 +77,8 @@ KEY_ID, SECRET_KEY = "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"
 
 
 def _amazon_access(options: ObjectStoreOptions, environment: Environment) -> StoreAccess:
+    token_files = ("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
+    require_paths_in(environment, ("AWS_CA_BUNDLE", *token_files))
     endpoint = options.endpoint or _first_set(
         environment, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"
     )
@@ -145,6 +148,7 @@ GOOGLE_FILES = ("GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_SERVICE_ACCOUNT")
 
 
 def _google_access(options: ObjectStoreOptions, environment: Environment) -> StoreAccess:
+    require_paths_in(environment, GOOGLE_FILES)
     endpoint = (options.endpoint or environment.get("GOOGLE_BASE_URL", "")).rstrip("/")
     config = _given(base_url=endpoint, service_account_key=options.service_account)
     has_keys = options.service_account or _first_set(environment, *GOOGLE_KEYS, *GOOGLE_FILES)
@@ -169,6 +173,7 @@ AZURE_OTHER_SECRETS = ("AZURE_STORAGE_SAS_TOKEN", "AZURE_CLIENT_SECRET")
 
 
 def _azure_access(options: ObjectStoreOptions, environment: Environment) -> StoreAccess:
+    require_paths_in(environment, ["AZURE_FEDERATED_TOKEN_FILE"])
     if not (options.secret_access_key or options.session_token):
         options = _with_azure_variables(options, environment)
     account = options.account or _first_set(environment, *AZURE_ACCOUNTS)

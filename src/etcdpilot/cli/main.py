@@ -20,6 +20,7 @@ from etcdpilot.console.conventions import (
     with_conventions,
 )
 from etcdpilot.console.groups import SuggestingGroup
+from etcdpilot.console.secret_arguments import require_no_secrets
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.progress import DownloadProgress, listener, report
 
@@ -154,6 +155,8 @@ class LazyGroup(SuggestingGroup):
         return list(VERBS)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        if not ctx.resilient_parsing:
+            require_no_secrets(args)
         try:
             return super().parse_args(ctx, args)
         except NoSuchOption as error:

@@ -13,16 +13,22 @@ from etcdpilot.clusterfile.sections import LocalPath, Section, WebAddress, Word,
 Store = Annotated[str, AfterValidator(fields.store)]
 
 
-def as_list(value: Any) -> Any:
-    return [value] if isinstance(value, str) else value
+def as_keys(value: Any) -> Any:
+    """Make a list with one public key in each item."""
+    from etcdpilot.libs.envelope.keys import split_public_keys
+
+    texts = [value] if isinstance(value, str) else value
+    if isinstance(texts, list) and all(isinstance(text, str) for text in texts):
+        return [key for text in texts for key in split_public_keys(text)]
+    return value
 
 
 Recipients = Annotated[
     list[Annotated[str, AfterValidator(fields.recipient)]],
     Field(min_length=1, max_length=100),
-    BeforeValidator(as_list),
+    BeforeValidator(as_keys),
 ]
-Signers = Annotated[list[Annotated[str, AfterValidator(fields.signer)]], BeforeValidator(as_list)]
+Signers = Annotated[list[Annotated[str, AfterValidator(fields.signer)]], BeforeValidator(as_keys)]
 
 
 class StoreAddressSection(Section):

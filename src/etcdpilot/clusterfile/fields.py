@@ -14,6 +14,7 @@ import re
 import unicodedata
 from datetime import timedelta
 
+from etcdpilot.files.misplaced_secrets import NOT_A_PATH, is_secret
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import mention
 from etcdpilot.model.etcd.versions import Version
@@ -57,7 +58,15 @@ COMMAND_LINE = re.compile(r"[A-Za-z0-9._/@:=+,-]+( [A-Za-z0-9._/@:=+,-]+)*")
 
 def shown(text: str) -> str:
     """The text as it can be printed on any terminal: escaped and shortened."""
+    if is_secret(text):
+        return "this secret"
     return ascii(text if len(text) <= 60 else text[:57] + "...")
+
+
+def no_secret(path: str) -> str:
+    if is_secret(path):
+        raise ValueError(NOT_A_PATH)
+    return path
 
 
 def printable(text: str) -> str:
@@ -148,7 +157,7 @@ def url(text: str) -> str:
 
 def remote_path(text: str) -> str:
     """An absolute path on a host, without a closing slash."""
-    printable(text)
+    printable(no_secret(text))
     parts = text.removesuffix("/").split("/")
     rule = "write an absolute path of letters, digits and . _ + @ - only"
     if parts[0] or len(parts) < 2 or not all(PATH_PART.fullmatch(part) for part in parts[1:]):
@@ -169,13 +178,13 @@ def own_directory(text: str) -> str:
 
 def local_path(text: str) -> str:
     """As `local_file`, without `..`."""
-    return local_file(printable(text))
+    return printable(local_file(text))
 
 
 def local_file(text: str) -> str:
     """A path on this machine. Spaces and letters of any language are allowed, characters with a
     meaning in shells are not."""
-    visible(text)
+    visible(no_secret(text))
     good = all(mark in LOCAL_PATH_MARKS or unicodedata.category(mark)[0] in "LNM" for mark in text)
     if not text.strip() or not good or text.startswith("-"):
         raise ValueError(
@@ -289,7 +298,10 @@ def interface(text: str) -> str:
 
 def file_name(text: str) -> str:
     if ".." in _matched(
-        FILE_NAME, text, "a file name", "use letters, digits and . _ - only, and no directory"
+        FILE_NAME,
+        no_secret(text),
+        "a file name",
+        "use letters, digits and . _ - only, and no directory",
     ):
         raise ValueError(f"{shown(text)} is not a file name; remove the double dot")
     return text
@@ -344,7 +356,7 @@ def store(text: str) -> str:
     """Where snapshots go: `/srv/backup`, `file:///srv/backup`, `s3://bucket/prefix`."""
     text = f"file://{text}" if text.startswith("/") else text
     rule = "write /path, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix; credentials are not allowed here"
-    return _matched(STORE, text, "a store", rule)
+    return _matched(STORE, no_secret(text), "a store", rule)
 
 
 def schedule(text: str) -> str:
@@ -354,12 +366,16 @@ def schedule(text: str) -> str:
 def recipient(text: str) -> str:
     from etcdpilot.libs.envelope.keys import plain_recipient
 
+    if is_secret(text):
+        raise ValueError("this is a private key; write its public key, and keep this one secret")
     return plain_recipient(text)
 
 
 def signer(text: str) -> str:
+    from etcdpilot.libs.envelope.keys import require_one_key
     from etcdpilot.libs.envelope.signatures import plain_signer
 
+    require_one_key(text)
     return plain_signer(text)
 
 

@@ -40,6 +40,11 @@ SCHEMA_HINT = (
     + Command("init HOST…")
     + " prints a complete cluster file."
 )
+WITHOUT_KEYS = {
+    "encrypt-to": "backups are not encrypted",
+    "recovery-key": "backups contain no copy of the state directory",
+    "signed-by": "it names no trusted signer",
+}
 
 
 def load_file(path: str | FilePath) -> Loaded:
@@ -112,6 +117,7 @@ def _checked(tree: YamlTree, folder: str, report: Report) -> Document | None:
         if partial is None:
             return None
         file, damaged = partial
+    _check_empty_keys(tree, report)
     if external:
         check_external(tree.value, file, report)
         return fill_external(file, folder)
@@ -122,6 +128,15 @@ def _checked(tree: YamlTree, folder: str, report: Report) -> Document | None:
     fill_options(file, document, report)
     _check_release(document, report)
     return document
+
+
+def _check_empty_keys(tree: YamlTree, report: Report) -> None:
+    """Warn of keys that a template has left empty. A refusal would stop scheduled backups."""
+    backup = tree.value.get("backup") if isinstance(tree.value, dict) else None
+    written = {path[-1] for path in tree.marks if path[:1] == ("backup",)}
+    for key, effect in WITHOUT_KEYS.items():
+        if key in written and isinstance(backup, dict) and key not in backup:
+            report.warn(("backup", key), f"is empty, so {effect}; write a public key, or remove it")
 
 
 def _check_release(document: Document, report: Report) -> None:

@@ -9,6 +9,7 @@ from typing import Any, get_args
 from pydantic import BaseModel
 
 from etcdpilot.clusterfile import schema
+from etcdpilot.clusterfile.fields import shown
 from etcdpilot.clusterfile.report import Path, did_you_mean
 
 # Keys that users often write in the wrong place, and where they belong.
@@ -53,6 +54,8 @@ def explain_error(error: Mapping[str, Any], path: Path) -> str:
             return f"is missing{described(path)}"
         case "extra_forbidden":
             return unknown_key(path)
+        case "value_error" if path[-1:] == ("password-file",):
+            return "is not a path; write the password into a file, and name that file here"
         case "value_error":
             return str(context["error"])
         case "literal_error":
@@ -101,8 +104,7 @@ def not_one_of(error: Mapping[str, Any], context: Mapping[str, Any]) -> str:
     given, known = error["input"], ", ".join(choices)
     if not isinstance(given, str):
         return f"a list or mapping is not one of {known}."
-    short = given if len(given) <= 60 else f"{given[:57]}..."
-    return f"{short!a} is not one of {known}.{did_you_mean(given, choices)}"
+    return f"{shown(given)} is not one of {known}.{did_you_mean(given, choices)}"
 
 
 def not_a(error: Mapping[str, Any]) -> str:
@@ -114,7 +116,7 @@ def not_a(error: Mapping[str, Any]) -> str:
         case None:
             return ", but it is empty"
         case str(text):
-            return f", not {text if len(text) <= 60 else text[:57] + '...'!a}"
+            return f", not {shown(text)}"
         case _:
             return ""
 

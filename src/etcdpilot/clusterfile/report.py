@@ -6,6 +6,8 @@ import difflib
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from etcdpilot.files.misplaced_secrets import is_secret
+
 Path = tuple[str | int, ...]
 
 
@@ -42,6 +44,8 @@ def path_text(path: Path) -> str:
     for part in path:
         if isinstance(part, int):
             text += f"[{part}]"
+        elif is_secret(part):
+            text += "[a secret]"
         else:
             plain = part if part.isprintable() and part.isascii() else ascii(part)[1:-1]
             text += ("." if text else "") + (plain if len(plain) <= 60 else plain[:57] + "...")

@@ -21,6 +21,7 @@ from etcdpilot.console.selecting import (
     resource_of,
     select_cluster,
 )
+from etcdpilot.files.misplaced_secrets import require_paths_in
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -158,6 +159,7 @@ def from_variables(variables: Mapping[str, str]) -> ExternalCluster:
     def variable(name: str) -> str | None:
         return variables.get(f"ETCDCTL_{name}") or None
 
+    require_paths_in(variables, ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"))
     endpoints = split(variable("ENDPOINTS") or "")
     return ExternalCluster(
         endpoints, variable("CACERT"), variable("CERT"), variable("KEY"), variable("USER")

@@ -15,6 +15,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, BinaryIO, cast
 
+from etcdpilot.files.misplaced_secrets import require_path
 from etcdpilot.libs.saved_text import (
     NotText,
     binary,
@@ -78,6 +79,7 @@ def opened(source: Source, kind: InputKind | None = None) -> Iterator[BinaryIO]:
         if source == STANDARD_INPUT:
             yield sys.stdin.buffer
             return
+        require_path(str(source), f"The path of {kind.noun}" if kind else "A path")
         if kind and kind.trusted_as and not is_stream(Path(source)):
             from etcdpilot.files.permissions import require_trusted  # not part of the client
 
@@ -85,6 +87,9 @@ def opened(source: Source, kind: InputKind | None = None) -> Iterator[BinaryIO]:
         with Path(source).open("rb") as file:
             yield file
     except OSError as error:
+        if kind and kind.hides_path and not os.path.lexists(source):
+            remedy = "Check its path, which is not shown because it may be the secret itself."
+            raise UnreadableFile(f"The file with {kind.noun}", error, remedy) from None
         raise UnreadableFile(name_of(source), error, _how_to_get(kind)) from error
 
 

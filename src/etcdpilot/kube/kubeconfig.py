@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
+from etcdpilot.files.misplaced_secrets import require_path, require_paths_in
 from etcdpilot.files.pem_files import clean_pem, read_pem
 from etcdpilot.files.reading import read_text
 from etcdpilot.libs.values import dataclass
@@ -95,6 +96,7 @@ class ConfigEntry:
         return value
 
     def path(self, key: str) -> Path | None:
+        require_path(self.text(key), f"`{key}` in {self.file}")
         return self.file.parent / self.text(key) if self.text(key) else None
 
     def pem(self, key: str, *, is_key: bool = False) -> bytes:
@@ -112,6 +114,8 @@ def find_access(
     kubeconfig: str, context: str, environment: Mapping[str, str], account: Path = SERVICE_ACCOUNT
 ) -> KubeAccess:
     """SpecError with the cause if there is none."""
+    if not kubeconfig:
+        require_paths_in(environment, ["KUBECONFIG"])
     named = [each for each in environment.get("KUBECONFIG", "").split(os.pathsep) if each]
     usual = Path(environment.get("HOME") or "~", ".kube", "config")
     candidates = [Path(each).expanduser() for each in ([kubeconfig] if kubeconfig else named)]

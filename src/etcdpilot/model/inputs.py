@@ -11,13 +11,15 @@ KIB, MIB = 2**10, 2**20
 @dataclass(frozen=True, slots=True)
 class InputKind:
     """`largest`: in bytes. `deepest`: levels of nesting, or 0 for a format without any.
-    `trusted_as`: if other users must not be able to change the file, its name in the refusal."""
+    `trusted_as`: if other users must not be able to change the file, its name in the refusal.
+    `hides_path`: a path without a file is not shown, because it may be the content itself."""
 
     noun: str
     largest: int
     given_as: str
     deepest: int = 0
     trusted_as: str = ""
+    hides_path: bool = False
 
     @property
     def largest_text(self) -> str:
@@ -37,6 +39,7 @@ SECRET = InputKind(
     "a password or passphrase",
     64 * KIB,
     "`password-file`, `--passphrase-file`, `$ETCDPILOT_CA_PASSPHRASE_FILE`, `state take-over --decrypt-with`",
+    hides_path=True,
 )
 DECRYPTION_KEY = InputKind("a key file of age or SSH", 64 * KIB, "`--decrypt-with`")
 CREDENTIALS = InputKind("a credentials file", MIB, "`backup.credentials-file`")

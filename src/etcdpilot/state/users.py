@@ -7,6 +7,7 @@ with the ID of the cluster: a restored cluster has a new ID, and the passwords o
 from __future__ import annotations
 
 import hashlib
+import os
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -36,11 +37,11 @@ def password_of(state: StateFolder, user: UserSpec) -> str | None:
     if user.login is Login.CERTIFICATE and user.name != ROOT:
         return NO_PASSWORD
     path = password_path(state.root, user)
+    if user.password_file and not os.path.exists(path):  # noqa: PTH110  # never raises with the path
+        return None
     try:
         with suppress(FileNotFoundError):
             require_private(path, f"the password of {user.name}")
-        if not path.exists() and user.password_file:
-            return None
         if user.password_file:
             found = read_password(path)
         elif (text := state.read(password_record(user.name))) is not None:
@@ -62,7 +63,7 @@ def require_password_files(state: StateFolder, auth: AuthSpec) -> None:
         if user.password_file and password_of(state, user) is None:
             raise SpecError(
                 f"The password of {user.name} is missing.",
-                remedy=f"Write it into {user.password_file}, in one line.",
+                remedy="Write it into the file that its `password-file` names, in one line.",
             )
 
 

@@ -40,7 +40,7 @@ def user_named(name: str, wanted: ClusterSpec) -> UserSpec:
         )
     if user.password_file:
         raise SpecError(
-            f"The password of {quoted(name)} is in {user.password_file}, which etcdpilot does not change.",
+            f"The password of {quoted(name)} is in its `password-file`, which etcdpilot does not change.",
             remedy="Write a new one into that file, and leave out --new-password.",
         )
     return user

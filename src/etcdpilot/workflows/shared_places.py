@@ -75,11 +75,6 @@ def key_files() -> tuple[str, ...]:
 def own_keys() -> list[AgeIdentity]:
     found: list[AgeIdentity] = []
     for file in key_files():
-        if "AGE-SECRET-KEY-" in file.upper() or "PRIVATE KEY" in file:
-            raise SpecError(
-                f"${KEYS_VARIABLE} contains a private key, but must name a file.",
-                remedy="Write the key into a file with mode 0600, and set the variable to its path.",
-            )
         try:
             found += identities_in(read_text(Path(file), DECRYPTION_KEY))
         except ValueError as error:

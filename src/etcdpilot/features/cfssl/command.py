@@ -319,7 +319,7 @@ def read_passphrase(name: str) -> bytes | None:
     from etcdpilot.files.reading import read_secret
 
     if name:
-        with like_cfssl(name):
+        with like_cfssl("the file of --passphrase-file"):
             return read_secret(name)
     return (
         os.environb.get(b"ETCDPILOT_CA_PASSPHRASE")

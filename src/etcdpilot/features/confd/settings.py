@@ -12,6 +12,7 @@ from typing import Any
 
 from etcdpilot.features.confd.log import LEVELS
 from etcdpilot.features.confd.values import FALSE, TRUE, ConfdSettings
+from etcdpilot.files.misplaced_secrets import require_path
 from etcdpilot.files.reading import parse_toml
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.inputs import CONFD_TOML
@@ -189,6 +190,8 @@ def read_settings(
         else (from_environment, from_file, line.given)
     )
     values: dict[str, Any] = {name: value for layer in layers for name, value in layer.items()}
+    for name in ("confdir", *_ENVIRONMENT.values()):
+        require_path(values.get(name, ""), name)
     values.pop("files", None)
     values["compat"] = compat
     if "log_level" in values:  # as logrus reads it

@@ -30,7 +30,7 @@ class Unchecked:
 def unchecked(
     texts: Texts, findings: Iterable[LintFinding], named: Sequence[str]
 ) -> list[Unchecked]:
-    """Name at most one place for each file. One of an unknown kind counts only if it was `named`."""
+    """Name at most one place for each file. One of an unknown kind counts only if `named`."""
     understood = understood_lines(texts)
     for each in findings:
         understood[each.place.document].add(each.place.line)

@@ -11,6 +11,8 @@ AgeIdentity = pyrage.x25519.Identity | pyrage.ssh.Identity
 AgeRecipient = pyrage.x25519.Recipient | pyrage.ssh.Recipient
 SECRET = "AGE-SECRET-KEY-1"
 SSH_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?-----END [A-Z ]+-----", re.DOTALL)
+KEY_START = re.compile(r"(?<=[\s,;])(?=ssh-\S+\s+AAAA|age1\w{20})")
+KEY_BODY = re.compile(r"AAAA[\w+/]{20,}|(?i:age1)\w{20,}")
 
 
 def new_identity() -> str:
@@ -27,10 +29,26 @@ def public_key_of(text: str) -> str:
     raise ValueError("It has no key of age.")
 
 
+def split_public_keys(text: str) -> list[str]:
+    """Split a text into its keys, each with its comment. A key behind # is never taken."""
+    lines = [line for line in text.splitlines() if not line.lstrip().startswith("#")]
+    if any(KEY_BODY.search(line.partition("#")[2]) for line in lines):
+        return [text]  # it is unclear whether that key is meant, so the text is refused
+    parts = (part.strip(" \t\n,;-") for part in KEY_START.split("\n".join(lines)))
+    return [part for part in parts if part] or [text]
+
+
+def require_one_key(text: str) -> None:
+    """Raise ValueError if a second key would be taken for the comment of the first."""
+    if len(KEY_BODY.findall(text)) > 1:
+        raise ValueError("this has several keys; write one, or in a list one for each item")
+
+
 def plain_recipient(text: str) -> str:
     """Without the comment of an SSH key. ValueError, which never repeats a private key."""
     if SECRET in text.upper() or "PRIVATE KEY" in text:
         raise ValueError("this is a private key; write its public key, and keep this one secret")
+    require_one_key(text)
     plain = " ".join(text.split()[:2]) if text.lstrip().startswith("ssh-") else text.strip()
     recipient_of(plain)
     return plain
