@@ -23,6 +23,7 @@ from etcdpilot.libs import pem
 from etcdpilot.libs.gotemplate import Limits, Template, TemplateError, string_map, strings
 from etcdpilot.libs.kubernetes import read_stored, without_secrets
 from etcdpilot.libs.salvage.results import Unsalvageable
+from etcdpilot.libs.systemd_files import Service, file_variables
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.observing.etcd_units import unit_options
 from tests.fuzzing import data_files
@@ -129,7 +130,9 @@ TARGETS = {
     "Markdown": of_lint("guide.md", ".md"),
     "units on hosts": Target(
         partial(lint_samples, ".service"),
-        lambda data: unit_options(data.decode(), lambda _: data.decode()),
+        lambda data: unit_options(
+            Service([data.decode()]), file_variables(data.decode()), lambda _: data.decode()
+        ),
         (ValueError,),
         weight=3,
     ),

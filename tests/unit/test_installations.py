@@ -78,7 +78,7 @@ def test_a_unit_is_read_with_its_drop_ins_and_files_as_editors_save_them(found_i
             "/usr/lib/systemd/system/kv.service": service("/usr/bin/true") + "User=kv\n",
             "/etc/systemd/system/kv.service.d/a b.conf": service("/opt/etcd --data-dir data")
             + "EnvironmentFile=-/etc/default/%p\nWorkingDirectory=/srv\nStandardOutput=append:/log\n",
-            "/etc/default/kv": "\ufeffETCD_NAME=one\r\nETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:4001\r\n",
+            "/etc/default/kv": "\ufeff# etcd\r\nETCD_NAME=one\r\nETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:4001\r\n",
         }
     )
     assert (etcd.name, etcd.data, etcd.user, etcd.log.file) == ("one", "/srv/data", "kv", "/log")
@@ -86,6 +86,23 @@ def test_a_unit_is_read_with_its_drop_ins_and_files_as_editors_save_them(found_i
         "http://127.0.0.1:4001",
         "systemctl start kv",
     )
+
+
+@pytest.mark.parametrize("comment", ["# --data-dir=/old \\", " ; it's old"])
+def test_a_comment_in_a_command_neither_sets_nor_hides_a_flag(found_in, comment):
+    unit = service(f"/bin/etcd --data-dir=/new \\\n{comment}\n --name=one")
+    (etcd,) = found_in({"/etc/systemd/system/etcd.service": unit})
+    assert etcd.options == {"data-dir": "/new", "name": "one"}
+
+
+@pytest.mark.parametrize(("systemd", "name"), [("252", "one"), ("255.4-1", "two")])
+def test_only_old_systemd_continues_a_comment_in_an_environment_file(found_in, systemd, name):
+    files = {
+        "/etc/systemd/system/etcd.service": service("/bin/etcd") + "EnvironmentFile=/etc/*.env",
+        "/etc/a.env": "ETCD_NAME=one\n# old \\\nETCD_NAME=two\n",
+        f"/usr/lib64/systemd/libsystemd-shared-{systemd}.so": "",
+    }
+    assert found_in(files)[0].name == name
 
 
 def test_a_host_with_only_etcd_has_no_node_to_delete():

@@ -46,7 +46,7 @@ for pid in $(etcd_processes); do
         data "$(readlink "/proc/$pid/fd/"* | sed -n 's|/member/snap/db$||p' | head -n 1)" end ''
 done
 for manifest in /etc/kubernetes/manifests/*; do
-    grep -qsE -- '--(data-dir|listen-peer-urls)=' "$manifest" && say manifest "$manifest"
+    grep -qsE -- '^[^#]*--(data-dir|listen-peer-urls)=' "$manifest" && say manifest "$manifest"
 done
 exit 0
 """

@@ -2,45 +2,59 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
-import shlex
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from fnmatch import fnmatchcase
 
+from etcdpilot.libs.systemd_files import Service, file_variables, without_continued_comments
 from etcdpilot.rendering.running import configured_options, environment_options, flag_options
 
 # Returns the text of a file on the machine of the unit, or raises FileNotFoundError.
 Read = Callable[[str], str]
+LIBRARY_FOLDERS = ("/usr/lib/systemd", "/usr/lib64/systemd", "/usr/lib/*-linux-*/systemd")
 
 
-def unit_options(unit: str, read: Read) -> dict[str, str]:
-    """`unit`: with its drop-ins. etcd reads nothing else if it has a configuration file."""
-    environment = dict(unit_environment(unit, read))
-    words = shlex.split(expanded(start_command(unit), environment))
-    found = environment_options(environment) | flag_options(tuple(words[1:]))
-    if file := found.get("config-file"):
+def unit_options(unit: Service, environment: Mapping[str, str], read: Read) -> dict[str, str]:
+    """Return the options in force. etcd reads nothing else if it has a configuration file."""
+    arguments = tuple(unit.command(environment)[1:])
+    options = environment_options(environment) | flag_options(arguments)
+    if file := options.get("config-file"):
+        directory = unit.setting("WorkingDirectory").removeprefix("-")
         with suppress(FileNotFoundError):
-            return configured_options(read(file))
-    return found
+            return configured_options(read(posixpath.join("/", directory, file)))
+    return options
 
 
-def start_command(unit: str) -> str:
-    return next(reversed(values(unit, "ExecStart")), "")
+def unit_environment(
+    unit: Service, read: Read, names_in: Callable[[str], Iterable[str]] | None = None
+) -> dict[str, str]:
+    """Return its variables. `names_in` lists a directory; without it, a pattern is a ValueError."""
 
+    def matching_paths(pattern: str) -> Iterator[str]:
+        if not re.search(r"(?<!\\)[*?[]", pattern):
+            yield re.sub(r"\\(.)", r"\1", pattern)
+            return
+        if names_in is None:
+            raise ValueError(f"{pattern} may stand for several files")
+        parent, _, last = pattern.rpartition("/")
+        for folder in matching_paths(parent):
+            for name in sorted(names_in(folder)):
+                if fnmatchcase(name, last) and name.startswith(".") == last.startswith("."):
+                    yield f"{folder}/{name}"
 
-def unit_environment(unit: str, read: Read) -> Iterator[tuple[str, str]]:
-    for line in values(unit, "Environment"):
-        yield from (word.partition("=")[::2] for word in shlex.split(line) if "=" in word)
-    for name in filter(None, values(unit, "EnvironmentFile")):
-        with suppress(FileNotFoundError):
-            text = read(name.lstrip("-"))
-            for found in re.finditer(r"^\s*(\w+)=(.*?)\s*$", text, re.MULTILINE):
-                yield found[1], found[2].strip("\"'")
+    def is_before_systemd_254() -> bool:
+        patterns = (f"{folder}/libsystemd-shared-*" for folder in LIBRARY_FOLDERS)
+        libraries = (path for pattern in patterns for path in matching_paths(pattern))
+        return all(posixpath.basename(path) < "libsystemd-shared-254" for path in libraries)
 
+    def matching_texts(pattern: str) -> Iterator[str]:
+        for path in matching_paths(pattern):
+            with suppress(FileNotFoundError):
+                text = read(path)
+                shorter = without_continued_comments(text)
+                differs = file_variables(shorter) != file_variables(text)
+                yield shorter if differs and is_before_systemd_254() else text
 
-def values(unit: str, name: str) -> list[str]:
-    return re.findall(rf"^\s*{name}=(.*)$", unit.replace("\\\n", " "), re.MULTILINE)
-
-
-def expanded(text: str, environment: Mapping[str, str]) -> str:
-    return re.sub(r"\$\{?(\w+)\}?", lambda found: environment.get(found[1], ""), text)
+    return unit.environment(matching_texts)

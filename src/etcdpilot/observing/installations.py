@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import posixpath
 import re
-import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -19,6 +18,7 @@ from etcdpilot.model.state.installed import POD_LOG, InstalledMember, LogSource,
 from etcdpilot.observing.rancher_flags import with_flags
 
 if TYPE_CHECKING:
+    from etcdpilot.libs.systemd_files import Service
     from etcdpilot.model.spec.certificates import CertificateFacts
 
 STARTS_ETCD = re.compile(r'/etcd([-.]?v?\d[^/" ]*)?(["\s]|$)')
@@ -84,7 +84,7 @@ def hidden(machine: MachineAccess, where: str, manager: Manager, log: LogSource)
 # systemd
 
 
-def units_of(machine: MachineAccess) -> dict[str, str]:
+def units_of(machine: MachineAccess) -> dict[str, Service]:
     """By name, the services that mention one of the programs, each with its drop-ins."""
     files: dict[str, str] = {}
     drop_ins: dict[str, dict[str, str]] = {}
@@ -98,46 +98,46 @@ def units_of(machine: MachineAccess) -> dict[str, str]:
     for name in sorted(files):
         parts = (files[name], *(path for _, path in sorted(drop_ins.get(name, {}).items())))
         with suppress(OSError):
-            unit = "\n".join(text_of(machine, each) for each in parts)
-            if MENTIONS.search(unit):
-                units[name] = unit
+            texts = [text_of(machine, each) for each in parts]
+            if any(map(MENTIONS.search, texts)):
+                from etcdpilot.libs.systemd_files import Service
+
+                units[name] = Service(texts, name, host_name(machine))
     return units
 
 
-def of_unit(machine: MachineAccess, name: str, unit: str) -> Iterator[InstalledMember]:
+def of_unit(machine: MachineAccess, name: str, unit: Service) -> Iterator[InstalledMember]:
     """If it starts etcd, whatever it is called."""
-    from etcdpilot.observing.etcd_units import start_command, unit_environment, unit_options, values
+    from etcdpilot.observing.etcd_units import unit_environment, unit_options
 
     def read(path: str) -> str:
-        return text_of(machine, path)
+        return machine.read(posixpath.join("/", path)).decode(errors="replace")
 
-    ends_by_itself = values(unit, "Type")[-1:] == ["oneshot"]  # such as a backup
-    if ends_by_itself or not STARTS_ETCD.search(start_command(unit)):
+    setting = unit.setting
+    command = unit.command({})
+    ends_by_itself = setting("Type") == "oneshot"  # such as a backup
+    if ends_by_itself or not any(map(STARTS_ETCD.search, command)):
         return
     short = name.removesuffix(".service")
-    unit = unit.replace("%H", host_name(machine)).replace("%p", short)
-
-    def setting(key: str) -> str:
-        return "".join(values(unit, key)[-1:]).strip().lstrip("-@+!:")
-
     output = setting("StandardError").replace("inherit", "") or setting("StandardOutput")
     kind, _, file = output.partition(":")
     log = LogSource(unit=name, file=file if kind in ("append", "file", "truncate") else "")
-    machine.expect(each.lstrip("-") for each in values(unit, "EnvironmentFile"))
+    machine.expect(unit.environment_files)
     try:
-        options, variables = unit_options(unit, read), dict(unit_environment(unit, read))
+        variables = unit_environment(unit, read, machine.names)
+        options = unit_options(unit, variables, read)
     except PermissionError:
         yield hidden(machine, name, Manager(short), log)
     except (OSError, ValueError):
         return
     else:
-        directory = setting("WorkingDirectory")
+        directory = setting("WorkingDirectory").removeprefix("-")
         yield InstalledMember(
             *(name, options, Manager(short), log, machine, variables),
             user=setting("User"),
-            program=setting("ExecStart").partition(" ")[0],
+            program=command[0],
             directory=directory if directory.startswith("/") else "/",
-            is_data_guessed=not names_its_data(options, setting("ExecStart")),
+            is_data_guessed=not names_its_data(options, " ".join(command)),
         )
 
 
@@ -148,19 +148,15 @@ def names_its_data(options: Mapping[str, str], command: str) -> bool:
     return data not in ("", "true") and "%" not in data and not IN_CONTAINER.match(command)
 
 
-def service_of(units: Mapping[str, str], program: str, role: str) -> tuple[str, dict[str, str]]:
+def service_of(units: Mapping[str, Service], program: str, role: str) -> tuple[str, dict[str, str]]:
     """The unit that runs `PROGRAM ROLE`, without its ending, and its options. Empty if there is
     none."""
     for name, unit in units.items():
-        if f"/{program}" not in unit:
-            continue
-        from etcdpilot.observing.etcd_units import start_command
-        from etcdpilot.rendering.running import flag_options
+        words = unit.command({})
+        if words[0].endswith(f"/{program}") and role in words:
+            from etcdpilot.rendering.running import flag_options
 
-        with suppress(ValueError):
-            words = shlex.split(start_command(unit).rstrip("\\ "))
-            if words and words[0].endswith(f"/{program}") and role in words:
-                return name.removesuffix(".service"), flag_options(tuple(words[1:]))
+            return name.removesuffix(".service"), flag_options(tuple(words[1:]))
     return "", {}
 
 
@@ -260,7 +256,7 @@ def usual_options(name: str, data: str, pki: str, client: str, peer: str) -> dic
 
 
 def of_rancher(
-    machine: MachineAccess, units: Mapping[str, str], kind: type[K3s]
+    machine: MachineAccess, units: Mapping[str, Service], kind: type[K3s]
 ) -> Iterator[InstalledMember]:
     """Both write a configuration file for etcd at every start. With SQLite, there is none."""
     usual = f"/var/lib/rancher/{kind().program}"
@@ -306,7 +302,7 @@ def configured_data(machine: MachineAccess, program: str, flags: Mapping[str, st
 # k0s
 
 
-def of_k0s(machine: MachineAccess, units: Mapping[str, str]) -> Iterator[InstalledMember]:
+def of_k0s(machine: MachineAccess, units: Mapping[str, Service]) -> Iterator[InstalledMember]:
     """k0s keeps etcd's flags in no file. They follow from its data directory and from k0s.yaml.
     The peer certificate is issued to the peer address."""
     unit, flags = service_of(units, "k0s", "controller")

@@ -9,11 +9,12 @@ from dataclasses import replace
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.libs.systemd_files import Service
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation, Process, ServiceObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
-from etcdpilot.observing.etcd_units import unit_options
+from etcdpilot.observing.etcd_units import unit_environment, unit_options
 from etcdpilot.platforms.belonging import has_adopted_data
 from etcdpilot.rendering.certificate_files import certificate_files
 from etcdpilot.rendering.manifests import manifest_options
@@ -88,7 +89,9 @@ async def options_of_service(service: ServiceObservation, driver: Driver) -> Map
         try:
             if not service.fragment.endswith(".service"):
                 return manifest_options(read(service.fragment))
-            return unit_options("\n".join(map(read, (service.fragment, *service.drop_ins))), read)
+            parts = map(read, (service.fragment, *service.drop_ins))
+            unit = Service(parts, service.fragment.rpartition("/")[2])
+            return unit_options(unit, unit_environment(unit, read), read)
         except NotFetched as needed:
             texts[str(needed)] = await text_of(str(needed), driver)
         except FileNotFoundError as error:

@@ -232,7 +232,7 @@ def script_flags(script: str, variables: Mapping[str, str]) -> dict[str, str]:
         is_assigned = name != "HOSTNAME" and re.search(rf"\b{name}=", script)
         return found[0] if is_assigned else variables.get(name, found[0])
 
-    lines = STARTS_ETCD.findall(script.replace("\\\n", " "))
+    lines = STARTS_ETCD.findall(re.sub(r"(?m)^[ \t]*#.*", "", script).replace("\\\n", " "))
     try:
         words = shlex.split(lines[-1], comments=True) if lines else []
     except ValueError:

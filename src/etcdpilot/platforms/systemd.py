@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import posixpath
-import re
 from collections.abc import Iterator, Sequence
 
+from etcdpilot.libs.systemd_files import Service, file_variables
 from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -22,12 +22,18 @@ from etcdpilot.platforms.units import environment_refusals, needs_restart
 from etcdpilot.rendering.env_file import env_file
 from etcdpilot.rendering.marker import controller_path
 from etcdpilot.rendering.options import Options, split
-from etcdpilot.rendering.running import flag_options, options_in_force
+from etcdpilot.rendering.running import environment_options, flag_options, options_in_force
 from etcdpilot.rendering.schedule import enabled_timer, member_schedule, on_members, timer_unit
 from etcdpilot.rendering.unit import is_unit_of, unit, unit_path
 
-DATA_DIR = re.compile(r"""(?:^\s*ETCD_DATA_DIR=|--data-dir=)["']?([^"'\s\\]+)""", re.MULTILINE)
-WAL_DIR = re.compile(r"""(?:^\s*ETCD_WAL_DIR=|--wal-dir=)["']?([^"'\s\\]+)""", re.MULTILINE)
+
+def options_in_files(member: MemberSpec, host: HostObservation) -> dict[str, str]:
+    """Read the options in the member's unit and environment file."""
+    unit_file = host.file(unit_path(member))
+    variables = host.file(member.paths.env_file)
+    service = Service([unit_file.text] if unit_file else [], unit_path(member).rpartition("/")[2])
+    environment = file_variables(variables.text) if variables else {}
+    return environment_options(environment) | flag_options(tuple(service.command(environment)))
 
 
 class SystemdServices(HostPlatform):
@@ -70,9 +76,7 @@ class SystemdServices(HostPlatform):
         """From its running process, or else from the files that start it."""
         if host.runs:
             return options_in_force(host).get("data-dir", "").rstrip("/")
-        files = (host.file(member.paths.env_file), host.file(unit_path(member)))
-        matches = (DATA_DIR.search(file.text) for file in files if file)
-        return next((match[1].rstrip("/") for match in matches if match), "")
+        return options_in_files(member, host).get("data-dir", "").rstrip("/")
 
     def comparable_options(
         self, member: MemberSpec, host: HostObservation, wanted: Options
@@ -165,8 +169,7 @@ class SystemdServices(HostPlatform):
             return "" if posixpath.normpath(wal) in usual else posixpath.normpath(wal)
         if not self.has_our_service(member, host):
             return member.paths.wal
-        files = (host.file(member.paths.env_file), host.file(unit_path(member)))
-        return next((x[1] for file in files if file and (x := WAL_DIR.search(file.text))), "")
+        return options_in_files(member, host).get("wal-dir", "")
 
     def stop_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation

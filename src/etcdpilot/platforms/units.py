@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
+from etcdpilot.libs.systemd_files import file_variables
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import MemberSpec
@@ -17,8 +17,6 @@ from etcdpilot.rendering.env_file import HEADER
 from etcdpilot.rendering.options import Options, variable
 from etcdpilot.rendering.unit_quoting import glob_path
 
-SETTING = re.compile(r"^\s*[^#;\s]", re.MULTILINE)  # a line that is not a comment
-ASSIGNMENT = re.compile(r"^\s*(ETCD_\w+)=", re.MULTILINE)
 # They are never flags. The cluster file refuses them too.
 UNSUPPORTED = ("ETCD_WAL_DIR", "ETCD_CONFIG_FILE", "ETCD_FORCE_NEW_CLUSTER")
 
@@ -32,7 +30,7 @@ def needs_restart(unit: FileSpec, member: MemberSpec, host: HostObservation) -> 
     before, after = without_initial(there.text), without_initial(unit.content.text)
     if path := member.service.users_env_file:
         theirs, line = host.file(path), f"EnvironmentFile=-{glob_path(path)}"
-        if (theirs is None or not SETTING.search(theirs.text)) and line not in before:
+        if (theirs is None or not file_variables(theirs.text)) and line not in before:
             after = [each for each in after if each != line]
     return before != after
 
@@ -53,7 +51,7 @@ def environment_refusals(
     if there is None:
         return
     flags = {variable(option) for option in options}
-    assigned = dict.fromkeys(ASSIGNMENT.findall(there.text))
+    assigned = file_variables(there.text)
     twice = tuple(name for name in assigned if name in flags)
     unsupported = tuple(name for name in assigned if name in UNSUPPORTED)
     reasons = []

@@ -14,6 +14,7 @@ from functools import cached_property
 from etcdpilot.features.lint.masking import blank, masked, without_template_suffix
 from etcdpilot.features.lint.shell import Heredoc, Scanner
 from etcdpilot.features.lint.texts import Document, Place
+from etcdpilot.libs.systemd_files import LINE_OF_VARIABLES as LINE_OF_VARIABLES
 from etcdpilot.model.etcd.etcd_options import option
 
 
@@ -61,12 +62,6 @@ SECTION = re.compile(r"^[ \t]*\[(?:Unit|Service|Install)\][ \t]*$", re.MULTILINE
 VARIABLE = re.compile(r"^ETCD_[A-Z0-9_]+=[^\n]*$", re.MULTILINE)
 FENCE = re.compile(
     r"^[ \t]*(```++|~~~++)(?!diff)[^\n]*\n(.*?)(?:^[ \t]*\1|\Z)", re.MULTILINE | re.DOTALL
-)
-# One line of an environment file as systemd reads it: quotes and backslashes continue a value.
-LINE_OF_VARIABLES = re.compile(
-    r"""^[ \t]*+(?:(?P<written>(?:export[ \t]+)?(?P<name>\w++))[ \t]*+=[ \t]*+"""
-    r"""(?P<value>(?:"(?:[^"\\]|\\.)*+"|'[^']*+')?(?:[^\n\\]|\\.?)*+)|[^\n]*+)""",
-    re.MULTILINE | re.DOTALL,
 )
 PROGRAMS = (
     r"(?:sudo|etcd|etcdctl|etcdutl|systemctl|cfssl|curl|wget|cat|mkdir|install|export|yum|dnf|apt|apt-get"

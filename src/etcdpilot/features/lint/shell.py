@@ -1,5 +1,4 @@
-"""Reads command lines of shells and of systemd's units into words, and remembers where each word
-is."""
+"""Reads command lines of shells into words, and remembers where each word is."""
 
 from __future__ import annotations
 
@@ -54,14 +53,12 @@ class ScriptCommand:
 
 
 class Scanner:
-    """Goes through a part of a text. systemd has quotes and continued lines as a shell has them,
-    but neither redirections nor several commands in a line."""
+    """Goes through a part of a text."""
 
-    def __init__(self, text: str, start: int, end: int, *, systemd: bool = False) -> None:
+    def __init__(self, text: str, start: int, end: int) -> None:
         self.text = text
         self.at = start
         self.end = end
-        self.systemd = systemd
         self.heredocs: list[Heredoc] = []
 
     def commands(self) -> Iterator[ScriptCommand]:
@@ -73,8 +70,8 @@ class Scanner:
             letter = self.text[self.at]
             if self._skips_space():
                 continue
-            redirection = None if self.systemd else REDIRECTION.match(self.text, self.at, self.end)
-            if letter == "\n" or (letter in OPERATORS and not self.systemd and not redirection):
+            redirection = REDIRECTION.match(self.text, self.at, self.end)
+            if letter == "\n" or (letter in OPERATORS and not redirection):
                 self.at += 1
                 if words:
                     yield ScriptCommand(tuple(words), reads_input)
@@ -107,11 +104,7 @@ class Scanner:
             self.at = spaces.end()
         elif self.text.startswith("\\\n", self.at):
             self.at += 2
-            while self.systemd and (
-                comment := re.compile(r"[ \t]*[#;].*\n?").match(self.text, self.at)
-            ):
-                self.at = comment.end()
-        elif letter == "#" and not self.systemd:
+        elif letter == "#":
             line_end = self.text.find("\n", self.at, self.end)
             self.at = self.end if line_end < 0 else line_end
         else:
@@ -143,7 +136,7 @@ class Scanner:
         text = ""
         variable = False
         unquoted = ""
-        ends = " \t\r\n" + ("" if self.systemd else ";|&()<>")
+        ends = " \t\r\n;|&()<>"
         while self.at < self.end and self.text[self.at] not in ends:
             letter = self.text[self.at]
             if letter in "'\"" and (closing := self._closing(letter)) > 0:
@@ -152,8 +145,6 @@ class Scanner:
                 text += inner if letter == "'" else re.sub(r"\\(\n|.)", _unescaped, inner)
                 self.at = closing + 1
             elif letter == "\\" and self.at + 1 < self.end:
-                if self.text[self.at + 1] == "\n" and self.systemd:
-                    break
                 text += self.text[self.at + 1].strip("\n")
                 self.at += 2
             elif letter in "$`":
@@ -167,7 +158,7 @@ class Scanner:
                 text += letters
                 unquoted += letters
                 self.at += len(letters)
-        braces = not self.systemd and "," in unquoted.partition("{")[2].rpartition("}")[0]
+        braces = "," in unquoted.partition("{")[2].rpartition("}")[0]
         return Word(text, start, self.at, variable, braces)
 
     def _closing(self, quote: str) -> int:
@@ -204,7 +195,7 @@ class Scanner:
         return len(found[0]) if found else 1
 
 
-def commands_in(part: str, start: int, *, systemd: bool = False) -> tuple[ScriptCommand, ...]:
+def commands_in(part: str, start: int) -> tuple[ScriptCommand, ...]:
     """The commands of a part of a text that begins at `start`."""
 
     def moved(word: Word) -> Word:
@@ -212,7 +203,7 @@ def commands_in(part: str, start: int, *, systemd: bool = False) -> tuple[Script
 
     return tuple(
         replace(command, words=tuple(map(moved, command.words)))
-        for command in Scanner(part, 0, len(part), systemd=systemd).commands()
+        for command in Scanner(part, 0, len(part)).commands()
     )
 
 

@@ -26,6 +26,7 @@ from etcdpilot.features.lint.units import (
     command_words,
     read_unit,
     variables_in,
+    words_at,
 )
 from etcdpilot.model.etcd.versions import Version
 
@@ -163,8 +164,6 @@ def read_service(unit: Unit, files: EnvironmentFiles, found: Texts) -> None:
     settings, is_complete = files.variables(paths, fragment)
     own: list[Setting] = []
     for entry in unit.all("Environment"):
-        if not entry.value:
-            own.clear()
         words = command_words(entry)
         own += assignments(fragment, words, Statement(entry.place.whole_lines, len(words)))
     environment = (*own, *settings)  # systemd lets the files override
@@ -277,7 +276,7 @@ def flags_of(fragment: Fragment, variable: Setting) -> list[Setting]:
     if place.document != fragment.document:
         return []  # that file is checked by itself
     text = fragment.text[place.start : place.end].replace("\\\n", "  ").replace("\n", " ")
-    words = [word for each in commands_in(text, place.start, systemd=True) for word in each.words]
+    words = words_at(text, place.start)
     return flags_in(fragment, (Word("etcd", place.start, place.start), *words), {})[0]
 
 

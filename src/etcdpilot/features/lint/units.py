@@ -1,15 +1,23 @@
-"""Reads systemd units, and environment files as systemd reads them."""
+"""Gives the settings of units and environment files their places, and finds broken lines."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
+from itertools import pairwise
 
-from etcdpilot.features.lint.fragments import LINE_OF_VARIABLES, Fragment
+from etcdpilot.features.lint.fragments import Fragment
 from etcdpilot.features.lint.settings import Setting, SettingSource, known
-from etcdpilot.features.lint.shell import Word, commands_in
+from etcdpilot.features.lint.shell import Word
 from etcdpilot.features.lint.texts import Place, Statement
+from etcdpilot.libs.systemd_files import (
+    COMMENT_LINE,
+    LINE_OF_VARIABLES,
+    split_words,
+    unit_settings,
+    variable_value,
+)
 
 ASSIGNMENT = re.compile(r"[A-Z][A-Za-z0-9]+[ \t]*=|\[\w+\]")
 COMMENT = re.compile(r"(?<=[ \t]\\)[ \t]+#.*")  # behind a backslash that was to continue the line
@@ -24,7 +32,6 @@ class UnitSetting:
     value: str
     place: Place
     value_place: Place
-    text: str = field(repr=False)  # of its fragment
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,83 +49,74 @@ class Unit:
         return found[-1] if found else None
 
     def all(self, name: str) -> list[UnitSetting]:
-        return [entry for entry in self.entries if entry.name == name]
+        """List the entries in force: an empty one drops those before it."""
+        entries: list[UnitSetting] = []
+        for entry in self.entries:
+            if entry.name == name and entry.value:
+                entries.append(entry)
+            elif entry.name == name:
+                entries.clear()
+        return entries
 
 
 def read_unit(fragment: Fragment) -> Unit:
     """All settings. What belongs together but is written wrongly is read as it is meant."""
-    text, at = fragment.text, fragment.start
-    entries: list[UnitSetting] = []
-    joined: list[Place] = []
-    cut: list[Place] = []
-    section = ""
-    while at < fragment.end:
-        line_end = _line_end(text, at, fragment.end)
-        line = text[at:line_end]
-        if header := re.match(r"\s*\[(\w+)\]", line):
-            section = header[1]
-        elif found := re.match(r"[ \t]*([A-Za-z]\w*)[ \t]*=[ \t]*", line):
-            end = _value_end(fragment, line_end, joined, cut if found[1] == "ExecStart" else None)
-            start = at + found.end()
-            entries.append(
-                UnitSetting(
-                    section,
-                    found[1],
-                    text[start:end].strip(),
-                    fragment.place(at, end),
-                    fragment.place(start, end),
-                    text,
-                )
-            )
-            line_end = max(end, line_end)
-        at = line_end + 1
+    text, offset = fragment.text, fragment.start
+    joined, cut = _broken_lines(fragment)
+    meant = list(text[offset : fragment.end])  # mended without moving a character
+    for place in joined:
+        start, end = place.start - offset, place.end - offset
+        if "\\" in text[place.start : place.end].lstrip()[:1]:
+            meant[start:end] = "\n" * (end - start)
+        else:
+            meant[start - 1 : end] = " " * (end - start) + "\\"
+    for place in cut:
+        meant[place.start - offset] = " "
+    entries = []
+    for section, line in unit_settings("".join(meant)):
+        end = offset + line.end()
+        place = fragment.place(offset + line.start(), end)
+        value_place = fragment.place(offset + line.start("value"), end)
+        entries.append(
+            UnitSetting(section, line["name"], line["value"].rstrip(), place, value_place)
+        )
     return Unit(fragment, tuple(entries), tuple(joined), tuple(cut))
 
 
-def _value_end(
-    fragment: Fragment, line_end: int, joined: list[Place], cut: list[Place] | None
-) -> int:
-    """Where a value ends that may go on in the next lines."""
-    text, is_continued = fragment.text, False
-    while line_end < fragment.end:
-        next_end = _line_end(text, line_end + 1, fragment.end)
-        following = text[line_end + 1 : next_end]
-        line_start = text.rfind("\n", 0, line_end) + 1
-        comment = COMMENT.search(text, line_start, line_end) if cut is not None else None
-        stripped = text[line_start : comment.start() if comment else line_end].rstrip(" \t")
-        if stripped.endswith("\\") or (is_continued and stripped.lstrip().startswith(("#", ";"))):
-            is_continued = True
-            if not stripped.endswith("\\"):
-                pass  # systemd skips a comment between continued lines
-            elif ASSIGNMENT.match(following.strip()):
-                start = line_start + len(stripped[:-1].rstrip(" \t"))
-                joined.append(fragment.place(start, line_end))
-                return start
-            elif line_start + len(stripped) < line_end:
-                joined.append(fragment.place(line_start + len(stripped), line_end))
-        elif cut is not None and re.match(r"[ \t]*--?[a-z]", following):
-            cut.append(fragment.place(line_end, line_end))
+def _broken_lines(fragment: Fragment) -> tuple[list[Place], list[Place]]:
+    """Find the backslashes that are wrong, and those that are missing."""
+    joined: list[Place] = []
+    cut: list[Place] = []
+    lines = re.compile("^.*", re.MULTILINE).finditer(fragment.text, fragment.start, fragment.end)
+    name = ""
+    for line, following in pairwise(x for x in lines if not COMMENT_LINE.match(x[0])):
+        name = name or next((setting["name"] for _, setting in unit_settings(line[0])), "")
+        is_command = name == "ExecStart"
+        content = (COMMENT.sub("", line[0]) if is_command else line[0]).rstrip(" \t")
+        is_adjacent = following.start() == line.end() + 1
+        if name and content.endswith("\\"):
+            if ASSIGNMENT.match(following[0].strip()):
+                joined.append(fragment.place(line.start() + len(content[:-1].rstrip()), line.end()))
+                name = ""
+            elif content != line[0]:
+                joined.append(fragment.place(line.start() + len(content), line.end()))
+        elif is_command and is_adjacent and re.match(r"[ \t]*--?[a-z]", following[0]):
+            cut.append(fragment.place(line.end(), line.end()))
         else:
-            return line_end
-        line_end = next_end
-    return line_end
-
-
-def _line_end(text: str, start: int, end: int) -> int:
-    found = text.find("\n", start, end)
-    return end if found < 0 else found
+            name = ""
+    return joined, cut
 
 
 def command_words(entry: UnitSetting) -> tuple[Word, ...]:
     """The words of an ExecStart= line, over all its lines."""
-    text = entry.text
-    start, end = entry.value_place.start, entry.value_place.end
-    # a line that lacks its backslash belongs to the command as well
-    part = COMMENT.sub(lambda found: " " * len(found[0]), text[start:end])
-    part = re.sub(r"\\[ \t]+(?=\n|$)", lambda found: " " * len(found[0]), part)
-    part = re.sub(r"(?<=\n)[ \t]*[#;].*", lambda found: " " * len(found[0]), part)
-    part = re.sub(r"(?<!\\)\n", " ", part)
-    return tuple(word for each in commands_in(part, start, systemd=True) for word in each.words)
+    return words_at(entry.value, entry.value_place.start)
+
+
+def words_at(value: str, offset: int) -> tuple[Word, ...]:
+    return tuple(
+        Word(word.text, offset + word.start, offset + word.end, has_variable="$" in word.text)
+        for word in split_words(value)
+    )
 
 
 def variables_in(fragment: Fragment) -> Iterator[Setting]:
@@ -131,7 +129,8 @@ def variables_in(fragment: Fragment) -> Iterator[Setting]:
         value = raw[1:-1] if is_quoted else raw
         place = fragment.place(found.start("written"), found.end())
         value_place = fragment.place(start + is_quoted, start + is_quoted + len(value))
-        value = "$" if "\n" in value.replace("\\\n", "") else value.replace("\\\n", "")
+        value = variable_value(raw)
+        value = "$" if "\n" in value else value
         name, written = found["name"], found["written"]
         yield variable_setting(name, value, written, value_place, place, place.whole_lines)
 
