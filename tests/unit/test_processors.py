@@ -35,7 +35,7 @@ def test_the_version_is_read_although_etcd_wants_a_variable(
     etcd = tmp_path / "etcd"
     etcd.write_text(ON_ARM)
     etcd.chmod(0o755)
-    script = ["sh", "-euc", VERSION_OF + 'version_of "$0"']
+    script = ["sh", "-euc", VERSION_OF + 'is_binary() { :; }; version_of "$0"']
     assert subprocess.check_output([*script, etcd]) == b"etcd Version: 3.4.45\n"
     assert subprocess.run([*script, "false"], check=False).returncode
     monkeypatch.setattr(local_binaries, "PROCESSOR", "arm64")

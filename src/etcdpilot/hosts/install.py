@@ -116,6 +116,7 @@ point_to() {
 if ! is_whole "$folder" "$@"; then
     new=$folder.new
     go_into_own "$new"
+    is_binary() { :; } # the user has chosen this program, so it may be a script
     said=$(version_of ./etcd) || { echo "the etcd that was copied to this host does not run" >&2; exit 1; }
     case "$said " in
     *" $version"[!0-9]*) ;;
@@ -127,13 +128,14 @@ if ! is_whole "$folder" "$@"; then
     [ ! -e "$folder" ] || mv -T -- "$folder" "$folder.old"
     mv -T -- "$new" "$folder"
     rm -rf -- "$folder.old"
-    sync -- "$(dirname -- "$folder")"
+    sync -- "${folder%/*}" "${folder%/*}/.." "${folder%/*}/../.."
 fi
 (label_release "$folder")
 mkdir -p -- "$bin"
 go_to "$bin"
 bin=.
 for program; do point_to "$program"; done
+sync -- . ..
 """
 )
 
@@ -151,6 +153,7 @@ switch_to() {
         ln -sfn -- "$program" ".$name.etcdpilot-new" && mv -fT -- ".$name.etcdpilot-new" "$name" || return
         label_binaries "./$name"
     done
+    sync .
 }
 """
 )

@@ -85,8 +85,8 @@ DESCRIBE = (
     + r"""
 settings_of() {
     printf '%s\n' "$1" | sed -n 's/^EnvironmentFiles=\(.*\) (ignore_errors=.*/\1/p' | while IFS= read -r file; do
-        sed -n -E 's/^[[:space:]]*(ETCD_(DATA_DIR|WAL_DIR|LISTEN_[A-Z]+_URLS)=)/\1/p' -- "$file" 2>/dev/null
-    done
+        sed -n -E 's/^[[:space:]]*(ETCD_(DATA_DIR|WAL_DIR|LISTEN_[A-Z]+_URLS))\s*=\s*/\1=/p' -- "$file" 2>/dev/null
+    done | tr -d '\r' | sed -n '1!G;h;$p' # the last assignment counts, so it comes first
 }
 directory_of() {
     printf '%s\n' "$1" | sed -n -E 's/.*[ "]--?'"$2"'[= ]"?([^$" ;]+).*/\1/p' | head -n 1
@@ -104,7 +104,7 @@ describe() {
             root=/proc/$main/root
             echo container=yes
         elif [ "/proc/$main/exe" -ef "$program" ] && printf '%s\n' "$1" | grep -q '^FragmentPath=/'; then
-            of_root "$program" 2>/dev/null && printf 'version=%s\n' "$(version_of timeout 5 "$program" | head -n 1)"
+            of_root "$program" 2>/dev/null && printf 'version=%s\n' "$(version_of "$program" | head -n 1)"
         fi
     fi
     [ -n "$directory" ] || directory=$(directory_of "$described" data-dir ETCD_DATA_DIR | head -n 1)
@@ -141,7 +141,8 @@ mains=" $pid "
 described=" $unit "
 [ -L /lib ] && packaged='' || packaged='/lib/systemd/system/*.service'
 for file in $(
-    grep -lsE '^ExecStart=.*/etcd([-.]?v?[0-9][^/ "]*)?("| |$)' /etc/systemd/system/*.service /run/systemd/system/*.service \
+    grep -lsE '^\s*ExecStart\s*=.*/etcd([-.]?v?[0-9][^/ "]*)?("|\s|\\|$)' \
+        /etc/systemd/system/*.service /run/systemd/system/*.service \
         /usr/local/lib/systemd/system/*.service /usr/lib/systemd/system/*.service $packaged
 ); do
     other=${file##*/}
@@ -171,7 +172,7 @@ $(tr '\0' '\n' <"/proc/$other/environ" | grep -E '^ETCD_(DATA_DIR|LISTEN_[A-Z]+_
     done
     for manifest in /etc/kubernetes/manifests/*etcd*; do
         [ -f "$manifest" ] && say etcd "$(describe "FragmentPath=$manifest
-$(grep -E -- '--(data-dir|listen-[a-z]+-urls)=' "$manifest")")"
+$(grep -E -- '^[^#]*--(data-dir|listen-[a-z]+-urls)=' "$manifest")")"
     done
     ;;
 esac

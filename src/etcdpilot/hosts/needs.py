@@ -7,10 +7,10 @@ has. Others, such as tar, find, xargs, cmp, awk and hostname, are often missing,
 from __future__ import annotations
 
 # Without these, not even the state of a host can be read.
-TO_LOOK = (
-    "systemctl base64 cat date dirname grep head nproc readlink sed sha256sum stat tail tr uname"
+TO_LOOK = "systemctl base64 cat date dirname grep head nproc readlink sed sha256sum stat tail timeout tr uname"
+TO_CHANGE = (
+    "chmod chown cp cut dd du env id ln mkdir mktemp mv namei od rm rmdir sleep sort sync touch wc"
 )
-TO_CHANGE = "chmod chown cp cut dd du env id ln mkdir mktemp mv namei od rm rmdir sleep sort sync timeout touch wc"
 
 # Needs `say`, and `etcd`, the path of the link to etcd.
 NEEDS = rf"""

@@ -23,16 +23,25 @@ of_root() {
 REQUIRE = OF_ROOT + 'for file; do of_root "$file" || exit; done'
 
 # On some processors, etcd before 3.5 only prints the variable that it wants, even for --version.
-# consent_for COMMAND…: prints that assignment, if any. version_of COMMAND…: prints the version.
+# consent_for FILE [RUNNER…]: prints that assignment, if any. version_of FILE [RUNNER…]: prints the
+# version. A script is never run: it may ignore its arguments, and start a member.
 VERSION_OF = r"""
+is_binary() { [ -f "$1" ] && [ "$(head -c 4 -- "$1")" = "$(printf '\177ELF')" ]; }
+ask_version() {
+    asked=$1
+    shift
+    is_binary "$asked" && timeout -k 1 10 "$@" "$asked" --version </dev/null
+}
 consent_for() {
-    "$@" --version 2>/dev/null | sed -n 's/.* without \(ETCD_UNSUPPORTED_ARCH=[a-z0-9]*\) set$/\1/p'
+    ask_version "$@" 2>/dev/null | sed -n 's/.* without \(ETCD_UNSUPPORTED_ARCH=[a-z0-9]*\) set$/\1/p'
 }
 version_of() {
-    if ! printed=$("$@" --version); then
+    is_binary "$1" || { echo 'a script, which etcdpilot does not run'; return 1; }
+    printed=$(ask_version "$@") || {
+        case $? in 124 | 137) echo 'a binary that does not answer'; return 1 ;; esac
         consent=$(consent_for "$@")
-        [ -n "$consent" ] && printed=$(env "$consent" "$@" --version) || return 1
-    fi
+        [ -n "$consent" ] && printed=$(ask_version "$@" env "$consent") || return 1
+    }
     printf '%s\n' "$printed" | sed '/ETCD_UNSUPPORTED_ARCH is set/d'
 }
 """

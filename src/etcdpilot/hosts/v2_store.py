@@ -13,13 +13,13 @@ import json
 import re
 from contextlib import suppress
 
-from etcdpilot.hosts.programs import OF_ROOT
+from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 
 # $1 etcdutl, then its flags. Prints `none`, `missing`, or the error of etcdutl. etcdutl overlooks
 # hidden keys, and so does etcd 3.6, which would drop them.
 CHECK = r"""
 [ -x "$1" ] || { echo missing; exit 0; }
-said=$(env -u ETCDCTL_API "$@" 2>&1) || { printf '%s\n' "$said" | tail -n 1; exit 0; }
+said=$(env -u ETCDCTL_API ${time_limit:-} "$@" 2>&1) || { printf '%s\n' "$said" | tail -n 1; exit 0; }
 for newest in "${4#--data-dir=}"/member/snap/*.snap; do :; done
 if [ -f "$newest" ] && LC_ALL=C grep -q '"Path":"/1/' "$newest"; then
     echo "detected custom content in v2store: hidden keys"
@@ -27,7 +27,16 @@ else
     echo none
 fi
 """
-CHECK_AS_ROOT = OF_ROOT + '[ ! -x "$1" ] || of_root "$1" || exit' + CHECK
+CHECK_AS_ROOT = (
+    OF_ROOT
+    + VERSION_OF
+    + """
+[ ! -x "$1" ] || of_root "$1" || exit
+is_binary "$1" || { echo missing; exit 0; }
+time_limit='timeout -k 1 65' # longer than SECONDS, after which nobody waits for it
+"""
+    + CHECK
+)
 NONE, MISSING, FOUND = "none", "missing", "detected custom"
 SECONDS = 60.0  # it reads the whole log
 

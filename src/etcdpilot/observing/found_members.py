@@ -39,11 +39,10 @@ ASK_RELEASE = (
     + VERSION_OF
     + r"""
 [ -f "$1" ] || exit 0
-[ "$(head -c 4 -- "$1" | tail -c 3)" = ELF ] || { echo script; exit 0; }
 if of_root "$1" 2>/dev/null; then
-    version_of timeout 10 "$1"
+    version_of "$1"
 else
-    version_of timeout 10 setpriv --reuid=65534 --regid=65534 --clear-groups --no-new-privs /proc/self/fd/3 3<"$1"
+    version_of /proc/self/fd/3 setpriv --reuid=65534 --regid=65534 --clear-groups --no-new-privs 3<"$1"
 fi 2>/dev/null | head -n 1
 exit 0
 """
@@ -105,7 +104,7 @@ def of_files(login: HostArgument, etcd: InstalledMember) -> FoundMember:
         posixpath.normpath(etcd.data),
         options,
         runs=False,
-        program=etcd.program.strip('"'),
+        program=etcd.program,
         log=etcd.log,
         foreign_start=foreign_start,
     )
