@@ -11,6 +11,7 @@ from pathlib import Path
 
 from etcdpilot.files.permissions import find_weakness, make_directory, opened_directory
 from etcdpilot.files.writing import Owner, write_private
+from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.state.recorded_state import IssuedClient
@@ -72,6 +73,7 @@ def make_directory_for(path: Path, owner: Owner | None) -> None:
         os.mkdir(path.name, 0o700, dir_fd=parent)
         if owner is not None:
             os.chown(path.name, owner.user, owner.group, dir_fd=parent, follow_symlinks=False)
+        sync(Path(), parent)
 
 
 def follow_trust(state: StateFolder) -> None:

@@ -32,6 +32,7 @@ from etcdpilot.backups.interface import (
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.permissions import is_trusted, make_directory
 from etcdpilot.files.writing import NO_ROOM
+from etcdpilot.libs.durable_files import rename_durably, sync
 
 DRAFTS = ".drafts"
 STALE_SECONDS = 24 * 3600
@@ -81,7 +82,7 @@ class DirectoryStore:
                 if not is_free:
                     raise InUse(self.url, f"{name} is being read by another command.")
                 await asyncio.to_thread(path.unlink)
-            await asyncio.to_thread(_flush_directory, path.parent)
+            await asyncio.to_thread(sync, path.parent)
 
     @contextmanager
     def in_place(self, name: str) -> Iterator[Path | None]:
@@ -123,10 +124,8 @@ class DirectoryStore:
     def _replace(self, name: str, content: bytes) -> None:
         draft = self._draft(io.BytesIO(content))
         with self._failures(f"write {name}"):
-            _flush_file(draft)
             self._require_no_link(self._place(name).parent)
-            draft.replace(self._place(name))
-            _flush_directory(self._place(name).parent)
+            rename_durably(draft, self._place(name))
 
     def _draft(self, content: IO[bytes]) -> Path:
         with self._failures(f"write to {self.root}"):
@@ -186,7 +185,7 @@ def give_name(draft: Path, path: Path) -> None:
             f"{path} already exists.", why="Existing backups are never overwritten."
         ) from None
     draft.unlink(missing_ok=True)
-    _flush_directory(path.parent)
+    sync(path.parent)
 
 
 @contextmanager
@@ -248,7 +247,7 @@ def _link(draft: Path, path: Path) -> None:
         # A file system without hard links: create an empty file first, which only one process can
         # do.
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600))
-        draft.replace(path)
+        rename_durably(draft, path)
 
 
 def _write_new(path: Path, content: IO[bytes]) -> None:
@@ -263,14 +262,6 @@ def _flush_file(path: Path, mode: int | None = None) -> None:
     try:
         if mode is not None:
             os.fchmod(descriptor, mode)
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
-def _flush_directory(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)

@@ -18,6 +18,7 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path, PurePath
 
+from etcdpilot.libs.durable_files import make_directory as make_directory
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
@@ -76,14 +77,6 @@ def require_private(path: Path, what: str) -> None:
             f"Other users can read {what} in {path}.",
             remedy=Remedy("Run:", Command.shell("chmod 600 {}", path)),
         )
-
-
-def make_directory(path: Path, mode: int = 0o700) -> None:
-    """Create a directory and its missing parents, all with the same mode."""
-    if path.is_dir():
-        return
-    make_directory(path.parent, mode)
-    path.mkdir(mode=mode, exist_ok=True)
 
 
 def make_private_directory(path: Path, what: str) -> None:

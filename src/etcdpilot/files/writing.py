@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed, SpecError
 
@@ -73,9 +74,7 @@ def write_private(
         os.fchmod(handle, mode)
         with os.fdopen(handle, "wb") as file:
             file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(temporary, place, src_dir_fd=directory, dst_dir_fd=directory)
+        rename_durably(temporary, place, directory)
     except BaseException as error:
         delete(temporary, directory)
         if isinstance(error, OSError) and error.filename is None:

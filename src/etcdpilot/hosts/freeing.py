@@ -51,7 +51,7 @@ remove_empty() {
     for path; do rmdir -- "$(dirname -- "$path")" 2>/dev/null || :; done
 }
 started_programs() {
-    cat "$units"/*.service 2>/dev/null | sed -n -E 's/^ExecStart=[-@:+!]*"?([^" ]+).*/\1/p' | sort -u |
+    cat "$units"/*.service 2>/dev/null | sed -n -E 's/^\s*ExecStart\s*=\s*[-@:+!]*"?([^" ]+).*/\1/p' | sort -u |
         while IFS= read -r program; do
             printf '%s\n' "$program"
             readlink -f -- "$program" || :
@@ -67,6 +67,7 @@ if [ ! -e "$own" ] || grep -q '^# Written by etcdpilot' -- "$own"; then
     rm -f -- "$own"
     put_back "$own"
 fi
+sync -f -- "$units"
 systemctl daemon-reload
 systemctl reset-failed -- "$unit.service" 2>/dev/null || :
 

@@ -13,6 +13,7 @@ from asyncssh.public_key import get_certificate_algs
 
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.hosts.ssh_config import SshSettings
+from etcdpilot.libs.durable_files import make_directory, sync
 from etcdpilot.model.spec.cluster import HostKeys
 
 DEFAULT_FILE = Path("~/.ssh/known_hosts")
@@ -87,7 +88,7 @@ def known_hosts(paths: Iterable[Path]) -> asyncssh.SSHKnownHosts:
 
 def write_down(file: Path, name: str, key: asyncssh.SSHKey) -> None:
     """Add a line to known_hosts."""
-    file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    make_directory(file.parent)
     kind, data = key.export_public_key("openssh").decode().split()[:2]
     handle = os.open(file, os.O_RDWR | os.O_APPEND | os.O_CREAT, 0o600)
     try:
@@ -97,3 +98,5 @@ def write_down(file: Path, name: str, key: asyncssh.SSHKey) -> None:
         os.write(handle, f"{chr(10) if torn else ''}{name} {kind} {data}\n".encode())
     finally:
         os.close(handle)
+    sync(file)
+    sync(file.parent)

@@ -36,6 +36,7 @@ from etcdpilot.hosts.processes import (
     started_at,
 )
 from etcdpilot.hosts.snapshots import Listed
+from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.etcd.processors import consent_for
@@ -172,7 +173,7 @@ class LocalHost:
         if not os.path.lexists(path):
             return ""
         aside = f"{path}.{stamp}"
-        os.rename(path, aside)
+        rename_durably(Path(path), Path(aside))
         return aside
 
     async def require_space(self, before: str, path: str) -> None:

@@ -84,7 +84,8 @@ if [ "$of" = "$own_of" ] && [ "$generation" -ge "$own" ] && [ "$id" != "$own_id"
     exit 0
 fi
 if [ "$own" -gt 0 ] && [ "$id" != "$own_id" ]; then
-    mkdir -p /var/lib/etcdpilot && printf '%s\n' "$4" >"$known.new" && mv -T "$known.new" "$known" || exit
+    mkdir -p /var/lib/etcdpilot && printf '%s\n' "$4" >"$known.new" && sync "$known.new" &&
+        mv -T "$known.new" "$known" && sync /var/lib/etcdpilot /var/lib || exit
 fi
 mkdir -p /run/etcdpilot || exit
 lock=/run/etcdpilot/$1.lock

@@ -18,6 +18,7 @@ from etcdpilot.hosts.data import mark_beside
 from etcdpilot.hosts.interface import Restoration
 from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.write import GO_TO, MAKE_USER
+from etcdpilot.libs.durable_files import make_directory, rename_durably, sync
 
 PREPARE_SECONDS = 3600.0  # for 8 GB, after the snapshot was sent
 PROGRAMS = ("etcdutl", "etcdctl")
@@ -144,7 +145,9 @@ async def prepare_here(restoration: Restoration) -> None:
     try:
         await restore_into(work, tool, restoration)
         (work / "mark").write_text(restoration.mark)
-        work.rename(ready)
+        for restored in work.rglob("*"):
+            sync(restored)
+        rename_durably(work, ready)
     finally:
         shutil.rmtree(work, ignore_errors=True)
 
@@ -177,7 +180,7 @@ def tool_environment() -> dict[str, str]:
 
 def make_room(folder: Path, size: int) -> Path:
     """Create a working directory, and remove what interrupted runs have left."""
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    make_directory(folder)
     for left in (*folder.glob("work.*"), folder / "ready"):
         shutil.rmtree(left, ignore_errors=True)
     status = os.statvfs(folder)
@@ -209,7 +212,7 @@ async def restore_into(work: Path, tool: Path, restoration: Restoration) -> None
             process.kill()
     if process.returncode:
         raise RuntimeError("\n".join(output.decode(errors="replace").splitlines()[-3:]))
-    (work / "new" / "member").rename(work / "member")
+    rename_durably(work / "new" / "member", work / "member")
     (work / "new").rmdir()
 
 
@@ -221,6 +224,6 @@ def place_here(data: Path, mark: str) -> None:
         raise RuntimeError(f"the restored data next to {data} is missing")
     if (data / "member").exists():
         raise RuntimeError(f"{data} still contains other data")
-    data.mkdir(mode=0o700, parents=True, exist_ok=True)
-    (ready / "member").rename(data / "member")
+    make_directory(data)
+    rename_durably(ready / "member", data / "member")
     shutil.rmtree(ready.parent, ignore_errors=True)

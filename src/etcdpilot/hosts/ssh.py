@@ -35,7 +35,8 @@ STOP_SECONDS = 120.0
 
 # $1 the command, $2 the unit. A missing unit counts as stopped.
 STOP = r"""
-systemctl -q $1 -- "$2" || [ "$(systemctl show --value -p LoadState -- "$2")" = not-found ]
+systemctl -q $1 -- "$2" || [ "$(systemctl show --value -p LoadState -- "$2")" = not-found ] || exit
+[ "$1" = stop ] || sync -- /etc/systemd/system /etc/systemd/system/*/
 """
 
 # $1 the unit, $2 the folder of the links to its binaries.
@@ -80,6 +81,7 @@ exit 0
 # `daemon-reload` is only needed if systemd still considers the unit disabled.
 ENABLE = r"""
 systemctl enable --quiet --force --no-reload -- "$1" || exit
+sync -- /etc/systemd/system /etc/systemd/system/*/ || exit
 case $(systemctl show --value -p UnitFileState -- "$1") in
 enabled*) ;;
 *) systemctl daemon-reload ;;
@@ -91,7 +93,9 @@ esac
 END_POD = (
     POD_PROCESS
     + r"""
-[ ! -f "$1" ] || mv -T --backup=numbered -- "$1" "/etc/kubernetes/${1##*/}.before-etcdpilot" || exit
+if [ -f "$1" ]; then
+    mv -T --backup=numbered -- "$1" "/etc/kubernetes/${1##*/}.before-etcdpilot" && sync -- /etc/kubernetes "${1%/*}" || exit
+fi
 turns=0
 while [ -n "$(pod_process)" ]; do
     [ "$turns" -lt 1000 ] || { echo "the kubelet does not end the pod of $1" >&2; exit 1; }

@@ -57,7 +57,8 @@ go_to() {
             "Use the path without links." >&2; return 1; }
 }
 make_folder() {
-    [ -d "$1" ] || (make_folder "$(dirname -- "$1")" && go_to "$(dirname -- "$1")" && umask 022 && mkdir -p -- "./${1##*/}")
+    [ -d "$1" ] || (make_folder "$(dirname -- "$1")" && go_to "$(dirname -- "$1")" &&
+        umask 022 && mkdir -p -- "./${1##*/}" && sync .)
 }
 go_into_own() {
     [ ! -L "$1" ] && go_to "$1" && [ -O . ] || { echo "$1 is not a directory that belongs to root; remove it" >&2; return 1; }
@@ -71,7 +72,8 @@ MAKE_DATA_DIRECTORY = (
     + LABEL
     + r"""
 make_data_directory() {
-    [ -d "$1" ] || (umask 022 && mkdir -p -- "$(dirname -- "$1")" && mkdir -m 0700 -- "$1")
+    [ -d "$1" ] || (umask 022 && mkdir -p -- "$(dirname -- "$1")" && mkdir -m 0700 -- "$1" &&
+        while [ "${1%/*}" != "$1" ]; do set -- "${1%/*}"; sync -- "$1/" 2>/dev/null || :; done)
     [ -e "$1/member" ] || { give_away "$1" "$2" && relabel "$1"; }
 }
 """
@@ -148,8 +150,9 @@ take_place() {
 # Settings of others that would start another etcd than the new unit. systemd only reads files that end with .conf.
 keep_drop_ins() {
     for setting in "/etc/systemd/system/$unit.d"/*.conf; do
-        if grep -qsE '^(ExecStart|EnvironmentFile|User|Group|Type)=|^Environment=.*ETCD_' -- "$setting"; then
+        if grep -qsE '^\s*(ExecStart|EnvironmentFile|User|Group|Type)\s*=|^[^#;]*ETCD_\w+=' -- "$setting"; then
             keep "$setting"
+            sync -- "${setting%/*}"
         fi
     done
 }

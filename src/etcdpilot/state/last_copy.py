@@ -10,6 +10,7 @@ from itertools import count
 from pathlib import Path
 
 from etcdpilot.files.permissions import make_directory
+from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.envelope.streams import NotOpened
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.record_copies import RecordCopies
@@ -88,7 +89,7 @@ class LocalCopy:
         aside = unused_folder(root)
         for name in present:
             make_directory((aside / name).parent)
-            (root / name).rename(aside / name)
+            rename_durably(root / name, aside / name)
         self._tell(
             f"The earlier files of the state directory are in {aside}, not encrypted. Delete them when you do not "
             "need them."

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.writing import writing
+from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restoring import Former, Restore
 from etcdpilot.state.directory import LockedState, StateFolder
@@ -56,7 +57,7 @@ def keep_fetched(state: LockedState, fetched: Path) -> Path:
         handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with writing(kept), os.fdopen(handle, "wb") as target, fetched.open("rb") as source:
             shutil.copyfileobj(source, target, 1 << 20)
-    temporary.replace(kept)
+    rename_durably(temporary, kept)
     return kept.absolute()
 
 

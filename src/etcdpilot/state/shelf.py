@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from etcdpilot.files.writing import delete, write_private
+from etcdpilot.libs.durable_files import make_directory, sync
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.store_errors import StoreSilent, WriteConflict
 
@@ -105,7 +106,6 @@ class DirectoryShelf:
                 raise WriteConflict(self.url, f"{name} in {self.url} was changed meanwhile.")
             with self._opened(name.rpartition("/")[0]) as folder:
                 write_private(self.root / name, content, self._mode & 0o666, directory=folder)
-                os.fsync(folder)
         return tag_of(content)
 
     def names(self, folder: str) -> list[str]:
@@ -121,7 +121,7 @@ class DirectoryShelf:
     def prepare(self) -> None:
         """Other commands do not create it: it may be a file system that is not mounted."""
         try:
-            self.store.mkdir(parents=True, exist_ok=True)
+            make_directory(self.store, 0o777)
         except OSError as error:
             what = f"{self.store} cannot be created."
             raise HostFailed(self.url, what, why=f"{error.strerror}.") from None
@@ -139,6 +139,7 @@ class DirectoryShelf:
                 is_new = False
                 with suppress(FileExistsError):
                     os.mkdir(part, dir_fd=handle)
+                    sync(Path(), handle)
                     is_new = True
                 below = os.open(part, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=handle)
                 os.close(handle)

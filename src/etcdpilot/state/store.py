@@ -21,6 +21,7 @@ from etcdpilot.files.permissions import (
     require_trusted,
 )
 from etcdpilot.files.writing import write_private
+from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.errors import Busy, EtcdpilotError, SpecError
 from etcdpilot.model.state.locks import QUESTION, Holder
 from etcdpilot.state.places import RecordPlaces
@@ -110,7 +111,9 @@ class RecordDirectory:
     def write(self, name: str, content: bytes | None) -> None:
         path = self.root / name
         if content is None:
-            path.unlink(missing_ok=True)
+            with suppress(FileNotFoundError):
+                path.unlink()
+                sync(path.parent)
             return
         self.make()
         make_directory(path.parent)
@@ -119,6 +122,8 @@ class RecordDirectory:
     def append(self, name: str, line: bytes) -> None:
         handle = os.open(self.root / name, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         try:
+            if not os.fstat(handle).st_size:
+                sync((self.root / name).parent)
             os.write(handle, line)
             os.fdatasync(handle) if hasattr(os, "fdatasync") else os.fsync(handle)
         finally:
@@ -186,6 +191,7 @@ class RecordDirectory:
             ignore = self.root / IGNORE
             if not ignore.exists():
                 ignore.write_text("*\n")
+                sync(ignore)
         except OSError as error:
             raise SpecError(
                 f"The state directory {self.root} cannot be created.",

@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.files.reading import read_text
+from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.yaml_text import read_document
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, HostFailed, Refused
@@ -200,7 +201,7 @@ def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:
         if state.backups.exists():
             place = root.parent / ARCHIVE / f"{wanted.name}-{now:%Y%m%dT%H%M%SZ}"
             RecordDirectory(place).make()
-            state.backups.rename(place / state.backups.name)
+            rename_durably(state.backups, place / state.backups.name)
         rest = tuple(each for each in held.operations() if each.kind is not OperationKind.DESTROY)
         forgotten = {KEPT_DATA.name: None, OPERATIONS.name: OPERATIONS.content_of(rest)}
         secret = state.store.retire(f"destroyed-{now:%Y%m%d-%H%M%S}", forgotten)
@@ -294,7 +295,7 @@ def archive(root: Path, cluster: str, now: datetime) -> Path:
                 ),
             )
         RecordDirectory(place.parent).make()
-        root.rename(place)
+        rename_durably(root, place)
     with locked(StateFolder(place), "destroy", now) as archived:
         forget_destruction(archived)
     return place

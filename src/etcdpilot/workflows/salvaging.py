@@ -16,6 +16,7 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.unpacking import BackupInput, head_of, require_sqlite, unpacked
 from etcdpilot.files.writing import NO_ROOM, no_room
 from etcdpilot.libs.archives.formats import is_age
+from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.salvage.places import DataPlaces, find_places, unread_wal_notes
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.writing import unfinished_path
@@ -175,4 +176,4 @@ class KeyList:
 
     def keep(self) -> None:
         self._file.close()
-        self._partial.rename(self._path)
+        rename_durably(self._partial, self._path)

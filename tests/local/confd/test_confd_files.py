@@ -292,7 +292,7 @@ def test_a_link_that_takes_the_place_of_a_mount_is_not_written_through(
         place.symlink_to(victim)
         raise OSError(errno.EBUSY, os.strerror(errno.EBUSY))
 
-    monkeypatch.setattr(Path, "replace", busy)
+    monkeypatch.setattr("os.replace", lambda source, target, **_: busy(source, target))
     with pytest.raises(OSError):
         Staged(new, dest, (os.geteuid(), os.getegid())).install()
     assert victim.read_text() == "root's" and stat.S_IMODE(victim.stat().st_mode) == 0o600

@@ -19,6 +19,7 @@ from etcdpilot.console.invocation import (
 )
 from etcdpilot.console.text import clean
 from etcdpilot.files.writing import write_private
+from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
 
@@ -82,7 +83,7 @@ def copy_request(made: SigningRequest, folder: Path) -> SigningRequest:
 
     to = folder / made.path.name
     try:
-        folder.mkdir(parents=True, exist_ok=True)
+        make_directory(folder, 0o777)
         write_private(to, made.path.read_bytes(), 0o644)
     except OSError as error:
         raise SpecError(f"{to} cannot be written.", why=f"{error.strerror}.") from None

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.features.confd.values import Resource
+from etcdpilot.libs.durable_files import rename_durably, sync
 
 _MADE_WITH = 0o644
 _IN_PLACE = (errno.EBUSY, errno.EXDEV)
@@ -53,11 +54,12 @@ class Staged:
         finally:
             os.close(handle)
         try:
-            self.path.replace(self.dest)
+            rename_durably(self.path, self.dest)
         except OSError as error:
             if error.errno not in _IN_PLACE:
                 raise
             self._write_in_place()
+            sync(self.dest)
             return False
         return True
 
@@ -91,8 +93,6 @@ def stage(resource: Resource, content: bytes) -> Staged:
         with os.fdopen(handle, "wb") as file:
             file.write(content)
             os.fchmod(file.fileno(), _mode(resource, dest))
-            file.flush()
-            os.fsync(file.fileno())
     except BaseException:
         path.unlink(missing_ok=True)
         raise

@@ -23,6 +23,7 @@ from typing import Any
 from etcdpilot.features.dashboard.changes import ClusterSight, Happening, happened
 from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.files.permissions import make_private_directory
+from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import briefly
@@ -139,7 +140,7 @@ class StoredHistory:
         with suppress(*FAILURES):
             if code in DAMAGED:
                 aside = self.path.with_suffix(f".damaged-{time.time_ns() // 10**6}")
-                self.path.rename(aside)
+                rename_durably(self.path, aside)
                 what = f"The history was damaged, and begins anew. The old file is {aside}"
                 self._notes.append(Happening(time.time(), "dashboard", what))
                 return True

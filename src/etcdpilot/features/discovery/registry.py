@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.libs.durable_files import make_directory
 
 TOKEN_BYTES = 16  # 128 bits, so that tokens cannot be guessed
 LARGEST_CLUSTER = 64
@@ -60,7 +61,7 @@ class Registry:
     is none of ours, is in use, or its disk is full; Refused where other users can change it."""
 
     def __init__(self, path: Path) -> None:
-        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        make_directory(path.parent)
         path.touch(mode=0o600)
         require_trusted(path, "The file of tokens", there=True)
         self._database = sqlite3.connect(path, isolation_level=None, timeout=1)

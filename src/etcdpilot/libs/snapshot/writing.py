@@ -15,6 +15,7 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import BinaryIO
 
+from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.snapshot.bbolt import (
     BRANCH,
     BUCKET,
@@ -54,11 +55,9 @@ def write_snapshot(path: Path, buckets: Mapping[bytes, Iterable[Item]]) -> None:
             PageWriter(file).write_database(buckets)
             file.seek(0)
             file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
-            file.flush()
-            os.fsync(handle)
         if os.path.lexists(path):
             raise FileExistsError(path)
-        partial.rename(path)
+        rename_durably(partial, path)
     finally:
         partial.unlink(missing_ok=True)
 

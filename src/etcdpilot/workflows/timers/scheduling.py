@@ -19,6 +19,7 @@ from etcdpilot.applying.client_files import make_directory_for
 from etcdpilot.files.permissions import is_trusted
 from etcdpilot.files.sudo import existing_part
 from etcdpilot.files.writing import find_owner, write_private
+from etcdpilot.libs.durable_files import make_directory, sync
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -151,7 +152,7 @@ def _install(job: Job, secrets: Mapping[str, str]) -> Installed:
     written = []
     try:
         if secrets:
-            SECRETS.mkdir(mode=0o700, exist_ok=True)
+            make_directory(SECRETS)
             write_private(Path(job.environment_file), environment_text(secrets).encode())
             written.append(job.environment_file)
         require_sound(texts)
@@ -166,6 +167,8 @@ def _install(job: Job, secrets: Mapping[str, str]) -> Installed:
     timer = list(texts)[-1]  # or the service that has none
     systemctl("daemon-reload")
     systemctl("enable", "--quiet", timer)
+    for folder in (*UNITS.glob("*.wants"), UNITS):
+        sync(folder)
     systemctl("restart", timer)
     return Installed(timer, tuple(written), "" if job.runs_always else next_run(timer))
 
