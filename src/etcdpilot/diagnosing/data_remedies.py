@@ -1,6 +1,6 @@
 """What to do with a member that cannot go on with its data. That depends on the other members.
 
-With a quorum, they have every acknowledged write, and the member is replaced. Without one, it
+With a quorum, the member is replaced, unless it has a separate history. Without one, it
 waits as long as the others can still form a quorum. Then `recover data` salvages what the members
 have, and a backup comes last. Without a cluster file, etcd itself builds the database again if the
 WAL has everything. No step deletes a file.
@@ -11,10 +11,8 @@ from __future__ import annotations
 import posixpath
 import re
 
-from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing, statuses_of
+from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of
-from etcdpilot.diagnosing.thresholds import LAGGING
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -166,15 +164,12 @@ def replacement(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
 
 def what_the_others_have(member: FailedMember, evidence: ClusterEvidence) -> str:
     """If a majority lost its data and began again, this member may have the only copy."""
-    statuses = [x for name, x in statuses_of(evidence).items() if name != member.name]
-    reached = max((each.raft_index for each in statuses), default=member.data.applied)
-    is_ahead = member.data.applied > reached + LAGGING or member.data.applied > 2 * reached
-    clusters = {as_hex(each.cluster_id) for each in statuses}
-    if not is_ahead and member.data.cluster_id in (*clusters, ""):
-        return "The other members have every acknowledged write."
-    ahead = f" (its raft index is {member.data.applied}, theirs only {reached})" if is_ahead else ""
+    if member.is_empty:
+        return "The other members have a quorum."
+    if any(each.found_in for each in evidence.copies if each.place == member.asked):
+        return "The other members have a quorum, and the newest write of its database."
     return (
-        f"First check that the other members have your keys{ahead}. If they have begun again with empty data, "
+        "First check that the other members have your keys. If they have begun again with empty data, "
         f"{member.asked.database} may be the only copy: then stop here, and restore from that. If they have them:"
     )
 

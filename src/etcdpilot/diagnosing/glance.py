@@ -6,8 +6,9 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
-from etcdpilot.diagnosing import data, identity, membership, returned
+from etcdpilot.diagnosing import data, membership, returned
 from etcdpilot.diagnosing.cluster_state import with_workable_advice
+from etcdpilot.diagnosing.histories import with_histories
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.status import MemberRow, Status
@@ -17,7 +18,6 @@ from etcdpilot.model.state.standing import Port, Signs
 # In the order of `rules.RULES`.
 RULES = (
     returned.returned_members,
-    identity.several_clusters,
     data.corrupt,
     data.no_space,
     data.nearly_full,
@@ -36,7 +36,8 @@ def at_a_glance(status: Status, now: datetime, **known: Any) -> Status:
         return status
     evidence = replace(evidence_of(status, status.observed, now), **known)
     rules = RULES if status.quorum.holds else returned.RULES
-    found = with_workable_advice((each for rule in rules for each in rule(evidence)), evidence)
+    found = [each for rule in rules for each in rule(evidence)]
+    found = with_workable_advice(with_histories(found, evidence), evidence)
     return status.judged_by(sorted(found, key=lambda finding: finding.severity.rank))
 
 

@@ -1,10 +1,9 @@
-"""The cluster as a whole: whether it is one, and has a majority."""
+"""The cluster as a whole: whether it answers, and has a majority."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
-from itertools import combinations
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
@@ -13,10 +12,8 @@ from etcdpilot.diagnosing.cluster_state import (
     quorum_of,
     standing,
     standings_of_voters,
-    statuses_of,
 )
 from etcdpilot.diagnosing.membership import obstacle, reason, why_down
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -68,51 +65,6 @@ def all_down(evidence: ClusterEvidence) -> Finding:
         f"No member answers. {reasons}.",
         "",
         next(iter(todo.values()), ""),
-    )
-
-
-def several_clusters(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Health checks of single members stay green; only the cluster IDs tell."""
-    by_cluster: dict[int, list[str]] = defaultdict(list)
-    for name, status in statuses_of(evidence).items():
-        by_cluster[status.cluster_id].append(name)
-    if len(by_cluster) < 2:
-        return
-    parts = [f"{listed(tuple(names))} ({as_hex(each)})" for each, names in by_cluster.items()]
-    yield Finding(
-        "CLU-001",
-        Severity.CRITICAL,
-        CLUSTER,
-        f"These endpoints belong to {len(by_cluster)} different clusters: {'; '.join(parts)}.",
-        "Each cluster has its own keys. Clients that use all endpoints write to one and read from another.",
-        "Decide which cluster is the right one. Remove the endpoints of the other from all clients, save a "
-        "backup of it, and stop it.",
-    )
-
-
-def two_with_one_identity(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """After --force-new-cluster on two survivors they have one cluster ID, and neither lists the
-    other as a member."""
-    lists = {
-        member.name: (member.status.value.member_id, {entry.id for entry in member.listed.value})
-        for member in evidence.members
-        if isinstance(member.status, Known) and isinstance(member.listed, Known)
-    }
-    apart = [
-        (one, other)
-        for one, other in combinations(lists, 2)
-        if lists[one][0] not in lists[other][1] and lists[other][0] not in lists[one][1]
-    ]
-    if not apart or not is_one_cluster(evidence):
-        return
-    yield Finding(
-        "CLU-002",
-        Severity.CRITICAL,
-        CLUSTER,
-        f"{listed(apart[0])} belong to separate clusters that have the same cluster ID.",
-        "This happens when `--force-new-cluster` is used on more than one member. Each takes writes that the "
-        "other never gets.",
-        "Keep the one with the newest data. Stop the other, rename its data directory, and add it again as a new member.",
     )
 
 
@@ -254,4 +206,4 @@ def without_hosts(answering: tuple[str, ...]) -> Remedy:
     )
 
 
-RULES = (nobody_answers, several_clusters, two_with_one_identity, no_quorum)
+RULES = (nobody_answers, no_quorum)

@@ -26,6 +26,7 @@ from etcdpilot.diagnosing import (
 )
 from etcdpilot.diagnosing.causes import with_causes_first
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
+from etcdpilot.diagnosing.histories import with_histories
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.generations import Outdatedness
@@ -102,6 +103,8 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
 
         found = with_pod_faults(found, evidence, evidence.pods)
         found += pod_risks(evidence, evidence.pods)
+    if evidence.desired is None or not evidence.desired.restoring:
+        found = with_histories(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
     return tuple(

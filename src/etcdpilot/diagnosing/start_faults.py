@@ -37,7 +37,7 @@ OPENED = ("/db", ".snap", ".snap.db", ".wal", ".tmp")  # by etcd; people leave c
 @dataclass(frozen=True, slots=True)
 class FailedMember:
     """`faults`: what must be repaired, in this order. `is_supported`: the other members are known
-    to have a quorum, so they have every acknowledged write."""
+    to have a quorum. That does not prove that they have its writes."""
 
     name: str
     seen: StartEvidence

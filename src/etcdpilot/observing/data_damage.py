@@ -18,8 +18,11 @@ from google_crc32c import value as crc32c
 from etcdpilot.hosts.data import INDEXED, indexes
 from etcdpilot.hosts.examining import BLOCK
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.mvcc import KEYS, live_count, read_revisions
 from etcdpilot.libs.snapshot.records import fields
+from etcdpilot.libs.snapshot.samples import newest_writes
 from etcdpilot.libs.snapshot.table_values import AppliedProgress, StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.frames import is_torn, last_entry_after, number, numbers_and_texts
@@ -60,6 +63,9 @@ class DatabaseReading:
     members: tuple[StoredMember, ...] = ()
     is_large: bool = False  # so its keys were not read
     has_auth: bool = False
+    revision: int | None = None
+    keys: int | None = None
+    writes: tuple[KeyValue, ...] = ()
 
     @property
     def applied(self) -> int:
@@ -143,6 +149,10 @@ def data_report(
         voters=max(sum(not x.is_learner for x in database.members), voters_in(wal, start, logs)),
         applied=0 if database.damage else database.applied,
         logged=wal.last,
+        committed=max((log.committed for log in wal.files), default=0),
+        revision=database.revision,
+        keys=database.keys,
+        writes=database.writes,
         version=".".join(version.split(".")[:2]),
         in_the_way=in_the_way(asked, logs, snaps, wal, database, needs_snap_files)
         if is_wal_sound
@@ -186,6 +196,10 @@ def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> Datab
         for bucket in () if found.is_large else database.buckets():
             for _ in database.leaves(bucket):
                 pass
+        if found.members and database.bucket(KEYS):  # a failed start leaves one without members
+            found.keys = None if found.is_large else live_count(database)
+            found.writes = newest_writes(database)
+            found.revision = read_revisions(database).current
     except Corrupt as wrong:
         found.damage = f"is damaged: {str(wrong).partition(': this is not')[0]}"
     return found

@@ -75,7 +75,7 @@ def todos_of(causes: Mapping[str, FoundCause], voters: int) -> list[Advice]:
     elif damaged:
         todos.append(
             Remedy(
-                f"If the other members have a quorum, they have every acknowledged write. Replace {listed(tuple(damaged))}:",
+                f"If the other members have a quorum and your keys, replace {listed(tuple(damaged))}:",
                 *(Command("member replace {}", name) for name in damaged),
                 "If they cannot get one: " + Command("recover data"),
             )

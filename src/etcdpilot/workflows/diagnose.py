@@ -39,6 +39,7 @@ from etcdpilot.observing.served_certificates import ports_of
 from etcdpilot.rendering.running import command_line_options
 from etcdpilot.workflows.external import open_endpoints
 from etcdpilot.workflows.failed_starts import with_installed_starts, with_managed_starts
+from etcdpilot.workflows.histories import is_in_doubt, with_copies
 from etcdpilot.workflows.machines import left_machines
 from etcdpilot.workflows.returned import HOST_SECONDS, answering_on_left_hosts, look_at_old_hosts
 
@@ -110,7 +111,11 @@ async def diagnose_external_cluster(
         consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
-    found = diagnosis_of(await with_installed_starts(evidence, earlier))
+    evidence = await with_installed_starts(evidence, earlier)
+    if is_in_doubt(evidence):
+        async with open_endpoints(config) as connection:
+            evidence = await with_copies(evidence, connection)
+    found = diagnosis_of(evidence)
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
     return replace(found, unchecked=(*unread, *found.unchecked))
 
@@ -273,6 +278,8 @@ async def diagnose_cluster(
         pods=await pods,
     )
     evidence = await with_managed_starts(evidence, context, earlier)
+    if is_in_doubt(evidence):
+        evidence = await with_copies(evidence, context.connection, context)
     return diagnosis_of(await look_deeper(evidence, context.connection) if deep else evidence)
 
 

@@ -334,8 +334,10 @@ async def preview(path: Path, root: Path, change: Change) -> Plan:
 
 
 async def plan_if_allowed(context: ClusterContext, change: Change) -> Plan:
+    from etcdpilot.workflows.histories import with_histories_checked
+
     await require_allowed(context, change.command)
-    plan = await change.plan(context)
+    plan = await with_histories_checked(await change.plan(context), context)
     return plan if context.wanted.has_hosts else without_hosts(plan, manager_of(context.installed))
 
 

@@ -54,7 +54,11 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
 async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Meanwhile) -> Status:
     status = await status_of_external_cluster(config, name)
     has_logs = bool(config.installed) and not status.healthy
-    if not (has_logs or gives_cause(status) or status_certificates.are_due(status, config)):
+    has_peers = any("," in each.options.get("initial-cluster", "") for each in config.installed)
+    is_alone = len(status.members) == 1 and (has_peers or len(config.urls) > 1)
+    if not (
+        has_logs or is_alone or gives_cause(status) or status_certificates.are_due(status, config)
+    ):
         return status
     from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.workflows.diagnose import diagnose_external_cluster
@@ -88,11 +92,19 @@ def gives_cause(status: Status) -> bool:
     if status.backups is not None and status.backups.overdue and status.backups.newest:
         return True
     if status.healthy:
-        return status.is_bad
+        return status.is_bad or answers_disagree(status)
     if status.alarms or status.returned or not status.quorum.holds:
         return True
     failed = [row for row in status.members if not row.is_fine]
     return not failed or not all(times_out(row, status) for row in failed)
+
+
+def answers_disagree(status: Status) -> bool:
+    """Tell whether members name different leaders, or different revisions for one log entry."""
+    statuses = status.observed.statuses if status.observed else ()
+    answers = [each.value for _, each in statuses if isinstance(each, Known)]
+    positions = {(x.raft_applied_index, x.revision) for x in answers if x.raft_applied_index}
+    return len({each.leader for each in answers}) > 1 or len(dict(positions)) < len(positions)
 
 
 def times_out(row: MemberRow, status: Status) -> bool:

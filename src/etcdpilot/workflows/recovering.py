@@ -16,7 +16,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.etcd.revisions import BUMP
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import Survivor, loses_least, losses
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -318,6 +318,8 @@ def accepted_loss(
     has accepted that. Whoever names a member has decided against the logs of the others. Of a
     member that is left out as damaged, only the entries that were found count. The logs of
     `newer` always count: they have gone on since the user has decided."""
+    if named is None:
+        require_one_history(gathering, chosen, options)
     ahead = {name: log for name, log in gathering.logs_left_out.items() if log.goes_beyond(chosen)}
     logs = {
         name: log
@@ -365,6 +367,25 @@ def accepted_loss(
             replace(command_of(options, named), again=True).plus("--accept-data-loss"),
         ),
     )
+
+
+def require_one_history(
+    gathering: SurvivorCollector, chosen: Survivor, options: RestoreOptions
+) -> None:
+    """Refuse to choose between separate histories: the longer one need not be the right one."""
+    choices = (chosen, *gathering.apart_from(chosen))
+    if len(choices) == 1:
+        return
+    summaries = (
+        f"{x.name}: {x.certain or 0} certain keys, last revision {x.source.revision}"
+        for x in choices
+    )
+    raise Refusal(
+        "The members have different writes at the same revisions.",
+        "\n".join(summaries),
+        Remedy("Choose the data to keep:", *(command_of(options, x.name) for x in choices)),
+        "CLU-002",
+    ).error
 
 
 def about_copies(gathering: SurvivorCollector) -> Remedy:

@@ -31,9 +31,11 @@ from etcdpilot.files.writing import writing
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
-from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.samples import contradicts, newest_writes
 from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
@@ -97,6 +99,7 @@ class SurvivorCollector:
     logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
     incomplete: dict[str, Path] = field(default_factory=dict)  # the copies that a base may help
     base_error: EtcdpilotError | None = None  # why the newest backup could not be used
+    writes: dict[str, tuple[KeyValue, ...]] = field(default_factory=dict)  # the newest of each
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
     async def gather(self) -> AsyncIterator[str]:
@@ -220,6 +223,14 @@ class SurvivorCollector:
                 Survivor(logs.member, False, logs.used.term, logs.used.index, earlier)
             )
 
+    def apart_from(self, chosen: Survivor) -> list[Survivor]:
+        """Return those with a separate history. Data with gaps cannot show that."""
+        others = [x for x in self.found if x is not chosen and self.writes.get(x.name)]
+        if not others or not chosen.is_exact or chosen.lost:
+            return []
+        with BoltFile.open(Path(chosen.source.path)) as database:
+            return [each for each in others if contradicts(database, self.writes[each.name])]
+
     def old_logs(self, cluster_id: str, chosen: Survivor) -> OldLogs:
         seen = ((name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index)
         return OldLogs(cluster_id, chosen.name, LogEnd(chosen.term, chosen.index), tuple(seen))
@@ -265,6 +276,11 @@ class SurvivorCollector:
             self.note_damage(name, (error.why.removesuffix("."),))
             raise
         self.note_damage(name, damage_in(data, result))
+        # Only committed writes count: those of a deposed leader were replaced by others.
+        sampled = self.place_of(name) if name in self.damage else data / "member/snap/db"
+        if name not in self.damage or (survivor.is_exact and survivor.is_committed):
+            with suppress(Corrupt, OSError), BoltFile.open(sampled) as database:
+                self.writes[name] = newest_writes(database)
         if log.index < result.database_index or (result.wal and not result.wal.is_end_certain):
             self.logs[name] = replace(log, is_certain=False)
         return survivor

@@ -21,15 +21,17 @@ DIAGNOSES: dict[str, Explanation] = {
         "directory and `initial-cluster-state: new`, and formed a cluster of its own.",
         "Every member looks healthy by itself, but each cluster has its own keys. Clients write to one and read from the "
         "other.",
-        "Decide which cluster holds the right data; usually it is the one with the quorum. Save a backup of the other, "
+        "Decide which cluster holds the right data; a quorum does not show that. Save a backup of the other, "
         "stop it, and add its machine to the right cluster as a new member with an empty data directory.",
     ),
     "CLU-002": Explanation(
         "Two clusters have the same identity",
-        "Two members lead at the same time. They have the same cluster ID, but are separate clusters, because both were "
-        "started with `--force-new-cluster`.",
-        "Each accepts writes that the other never gets.",
-        "Keep the member with the newest data. Stop the other, rename its data directory, and add it again.",
+        "Members have the same cluster ID, but separate histories. A package started each with etcd's defaults, one "
+        "was started with `--force-new-cluster`, they were restored separately, or some began again without data.",
+        "Each may have writes that the others lack. Replacing a member could set aside the only copy.",
+        "Choose the data to keep. This shows the keys of each, and the steps: "
+        + Command("doctor")
+        + ".",
     ),
     "CLU-003": Explanation(
         "The cluster has no quorum",

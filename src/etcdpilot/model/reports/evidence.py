@@ -1,6 +1,6 @@
 """What `doctor` judges: the answers of members, their metrics, their listeners and their hosts.
 
-Nothing in it is a value of a key, or a secret. Only `contents` has names of keys.
+Nothing in it is a value of a key, or a secret. Only `contents` and `starts` have names of keys.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.contents import Contents
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
+    from etcdpilot.model.reports.histories import DataCopy
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.reports.starts import StartEvidence
@@ -279,6 +280,7 @@ class ClusterEvidence:
     starts: tuple[StartEvidence, ...] = ()  # of members that do not work, or have just started
     shown_manager: Manager | None = None  # what the command lines of members point to
     pods: PodsEvidence | None = None  # if the members run in pods
+    copies: tuple[DataCopy, ...] = ()  # only if their histories were compared
 
     @property
     def manager(self) -> Manager:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import Enum, auto
 
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -137,6 +138,10 @@ class DataReport:
     unchecked: str = ""  # what was too large to read
     stored: tuple[MemberEntry, ...] = ()  # the member list, also if the database is damaged
     has_auth: bool = False  # authentication is enabled
+    committed: int = 0  # the last entry that its WAL marks as committed
+    revision: int | None = None  # None unless its database is sound
+    keys: int | None = None
+    writes: tuple[KeyValue, ...] = ()  # its newest ones, with digests as values
 
 
 @dataclass(frozen=True, slots=True)

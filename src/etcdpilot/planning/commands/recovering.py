@@ -116,7 +116,7 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
 
 
 def still_has_quorum(inputs: PlanningInput) -> Refusal:
-    """The quorum has every acknowledged write, and replacing a member stops nothing."""
+    """Advise a replacement, which stops nothing, and is refused for a separate history."""
     membership = inputs.observed.membership
     down = (
         x.name for x in inputs.wanted.members if membership.state_of(x.name) is MemberState.DOWN

@@ -1,0 +1,161 @@
+"""Reports members with separate histories, and the steps to keep each. Only the user can choose."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.libs.identifiers import as_hex, cluster_id
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.histories import DataCopy, History, histories_of, names_in, summary_of
+
+# These findings take the members for one cluster.
+MISLED = frozenset({"CLU-030", "CLU-031", "CLU-032", "CLU-033", "DATA-002", "DATA-003", "DATA-018"})
+CHOOSING = ("member", "recover quorum", "recover data", "restore", "apply")
+
+
+def answering_copies(evidence: ClusterEvidence) -> list[DataCopy]:
+    """Describe the members that answer. Those with equal names are called by their URLs."""
+    copies = []
+    for member in evidence.members:
+        if not isinstance(member.status, Known) or member.is_indirect:
+            continue
+        status = member.status.value
+        entries = member.listed.value if isinstance(member.listed, Known) else ()
+        own_name = next((each.name for each in entries if each.id == status.member_id), "")
+        copy = DataCopy(
+            member.name if evidence.managed else own_name or member.name,
+            as_hex(status.cluster_id),
+            as_hex(status.member_id),
+            entries,
+            status.revision,
+            url=member.url,
+            leader=status.leader if isinstance(member.read, Known) else 0,
+            started=member.metrics.value.started if isinstance(member.metrics, Known) else None,
+        )
+        copies.append(copy)
+    times = Counter(each.name for each in copies)
+    return [each if times[each.name] == 1 else replace(each, name=each.url) for each in copies]
+
+
+def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Put separate histories first, and withhold all advice that would choose one of them."""
+    histories = histories_of(evidence.copies or answering_copies(evidence))
+    if len(histories) < 2:
+        return [*found, *alone_by_mistake(evidence)]
+    split = split_finding(histories, evidence)
+    wait = f"First choose the data to keep: {split.rule}."
+    rest = (each for each in found if each.rule not in MISLED)
+    return [split, *(replace(each, remedy=wait) if chooses(each) else each for each in rest)]
+
+
+def chooses(finding: Finding) -> bool:
+    verbs = (each.verb for each in Remedy(finding.remedy).commands)
+    return finding.rule == "CLU-004" or any(each.startswith(CHOOSING) for each in verbs)
+
+
+def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report a member that has begun alone, although its options name others."""
+    copies = answering_copies(evidence)
+    if evidence.managed or len(evidence.installed) > 1 or len(copies) != 1:
+        return
+    from etcdpilot.diagnosing.options import with_files  # `status` has to be quick
+
+    copy = copies[0]
+    peers = with_files(evidence).get(copy.name, {}).get("initial-cluster", "")
+    names = {each.partition("=")[0] for each in peers.split(",") if each}
+    if len(copy.members) == 1 < len(names):
+        began_alone = copy.cluster_id == as_hex(cluster_id([copy.members[0].id]))
+        yield Finding(
+            "CLU-002",
+            Severity.ERROR if began_alone else Severity.WARNING,
+            copy.name,
+            f"It is a cluster of its own: its `initial-cluster` has {len(names)} members, its member list one.",
+            "Unless the others were removed on purpose, they may be separate clusters with other keys.",
+            Remedy("Change nothing yet. Compare all hosts:", Command("doctor --host HOST…")),
+        )
+
+
+def split_finding(histories: Sequence[History], evidence: ClusterEvidence) -> Finding:
+    ids = {each[0].cluster_id for each in histories} - {""}
+    return Finding(
+        "CLU-001" if len(ids) > 1 else "CLU-002",
+        Severity.CRITICAL,
+        CLUSTER,
+        f"The members have the data of {len(histories)} different clusters. {'; '.join(map(summary_of, histories))}.",
+        "Each may have keys that the others lack, also if their IDs are equal. etcd cannot merge them.",
+        Remedy(
+            "If one is an unrelated cluster, only correct the endpoints. Otherwise stop the clients, and choose one.",
+            *(keeping(each, histories, evidence) for each in histories),
+        ),
+    )
+
+
+def keeping(kept: History, histories: Sequence[History], evidence: ClusterEvidence) -> Remedy:
+    others = [copy for each in histories if each is not kept for copy in each]
+    title = f"To keep the data of {names_in(kept)}:"
+    if evidence.managed and not (kept[0].leader and len(kept) > len(others)):
+        return Remedy(title, restoring(kept[0]))
+    steps = Remedy(title, *(giving_up(each, evidence) for each in others))
+    if evidence.managed:
+        return Remedy(steps, *(Command("member replace {}", each.name) for each in others))
+    again = (
+        Command("doctor") if evidence.installed or evidence.pods else Command("doctor --host HOST…")
+    )
+    return Remedy(
+        steps,
+        standing_alone(kept, evidence),
+        "Then follow the first finding of this, until all members have joined:",
+        again,
+    )
+
+
+def giving_up(copy: DataCopy, evidence: ClusterEvidence) -> Remedy:
+    place = copy.place
+    if place is None:
+        return Remedy(
+            f"Stop {copy.name}, and set its data directory or volume aside. Do not delete it."
+        )
+    folders = [f"{place.data}/member", *([place.wal] if "wal-dir" in place.options else [])]
+    return Remedy(
+        f"On {place.host or 'this machine'}, stop {copy.name}, and rename its data:",
+        copy.stop,
+        *(Command.shell("mv -T {} {}", x, f"{x}.{evidence.now:%Y%m%d-%H%M%S}") for x in folders),
+    )
+
+
+def restoring(copy: DataCopy) -> Remedy:
+    restore = Command("restore chosen.db --of-another-cluster")
+    if copy.url or copy.place is None:
+        return Remedy(Command("backup save chosen.db --member {}", copy.name), restore)
+    save = Command("recover data {} --out chosen.db", copy.place.data, selects=False)
+    return Remedy(
+        f"Run the first command on {copy.place.host}, and copy its file here:"
+        if copy.place.host
+        else "",
+        save.option("--wal-dir", copy.place.options.get("wal-dir")),
+        restore,
+    )
+
+
+def standing_alone(kept: History, evidence: ClusterEvidence) -> Remedy:
+    """Give the kept members a quorum, and a peer URL at which new members find them."""
+    from etcdpilot.diagnosing.by_hand import alone_again
+
+    copy = kept[0]
+    entry = next((each for each in copy.members if as_hex(each.id) == copy.member_id), None)
+    if 2 * len(kept) <= sum(not each.is_learner for each in copy.members):
+        if evidence.manager.owns_members or evidence.pods or len(kept) > 1:
+            return evidence.manager.recovery
+        return alone_again(MemberEvidence(copy.name, copy.url, entry), evidence, is_saved=False)
+    if entry is None or copy.place is None or entry.is_at(copy.place.peer_urls):
+        return Remedy()
+    return Remedy(
+        f"Correct the peer URL of {copy.name}, which must run for that:",
+        Command("member update {} {}", copy.member_id, copy.place.peer_urls[0]),
+    )

@@ -1,0 +1,47 @@
+"""Takes the newest writes of a database, to look for them in another copy of the data."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import replace
+from hashlib import sha256
+
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.mvcc import newest_record, read_revisions, records
+from etcdpilot.libs.snapshot.records import is_tombstone, key_value
+
+SAMPLES = 8
+SEARCHED_REVISIONS = 64
+
+
+def digested(write: KeyValue) -> KeyValue:
+    """Replace the value, which may be a secret, by its digest."""
+    return replace(write, value=sha256(write.value).digest())
+
+
+def newest_writes(database: BoltFile) -> tuple[KeyValue, ...]:
+    """Return them digested, the newest first. A restore leaves a record without a key."""
+    recent = records(database, newest_record(database) - SEARCHED_REVISIONS)
+    puts = deque((value for name, value in recent if not is_tombstone(name)), SAMPLES)
+    return tuple(digested(each) for each in map(key_value, reversed(puts)) if each.key)
+
+
+def contradicts(database: BoltFile, writes: Sequence[KeyValue]) -> bool:
+    """Tell whether the database has other writes, or none, at the revisions of these."""
+    compacted = read_revisions(database).compacted
+    pairs = []
+    for write in writes:
+        if write.mod_revision > compacted:
+            stored = records(database, write.mod_revision - 1, write.mod_revision)
+            candidates = (digested(key_value(value)) for _, value in stored)
+            pairs.append((write, next((x for x in candidates if x.key == write.key), None)))
+    return have_diverged(pairs)
+
+
+def have_diverged(pairs: Sequence[tuple[KeyValue, KeyValue | None]]) -> bool:
+    """Judge writes by what another copy has for them. A single other value may be damage."""
+    if any(theirs is None or theirs.mod_revision != own.mod_revision for own, theirs in pairs):
+        return True
+    return sum(own != theirs for own, theirs in pairs) > 1
