@@ -9,10 +9,15 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
-from etcdpilot.planning.commands.retention import expendable, kept
+from etcdpilot.planning.commands.retention import kept
 from tests.unit.test_snapshot_values import MANIFEST
 
 NOW = datetime(2026, 3, 15, 12, 0, tzinfo=UTC)
+
+
+def expendable(backups, policy, now, every=False):
+    staying = {each.manifest.name for each in kept(backups, policy, now, every=every)}
+    return tuple(sorted((x for x in backups if x.name not in staying), key=lambda x: x.taken_at))
 
 
 def backup(hours_ago: float, revision: int = 1) -> Manifest:

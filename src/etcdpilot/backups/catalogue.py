@@ -4,6 +4,8 @@ last: a snapshot without one is incomplete, and is ignored.
 prod/20260131T235959Z-1234-0a1b2c3d.db
 prod/20260131T235959Z-1234-0a1b2c3d.json
 prod/20260131T235959Z-1234-0a1b2c3d.state   with a recovery key: the state directory, encrypted
+prod/20260131T235959Z-1234-0a1b2c3d.v0001.state   the same after a later change
+prod/20260131T235959Z-1234-0a1b2c3d.damaged   a check has found the backup damaged
 prod/20260131T235959Z-1234-0a1b2c3d.v2.jsonl   an export of the v2 keys, if that API is on
 
 If the backup is encrypted, the names of the snapshot and of the export also end with `.zst.age`.
@@ -18,7 +20,7 @@ import shutil
 import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from etcdpilot.backups.interface import (
@@ -29,6 +31,7 @@ from etcdpilot.backups.interface import (
     StoreFailed,
     read_all,
 )
+from etcdpilot.backups.lineage import Attribution, Lineage
 from etcdpilot.backups.signing import authenticity_of
 from etcdpilot.files.writing import writing
 from etcdpilot.libs.snapshot.values import ENCRYPTED_FORMAT, SEALED, V2_ENDING, Manifest
@@ -36,6 +39,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import quoted
 
 READ_AT_ONCE = 8
+DAMAGED = ".damaged"
 SNAPSHOT_ENDINGS = (".db", f".db{SEALED}")
 
 
@@ -49,6 +53,10 @@ class StoredBackups:
     without_snapshot: tuple[str, ...]  # manifests whose snapshot is missing or incomplete
     unreadable: tuple[tuple[str, str], ...]  # manifests, and why they cannot be read
     untrusted: tuple[tuple[Manifest, str], ...] = ()  # and what is wrong with their signature
+    foreign: tuple[Manifest, ...] = ()  # of other clusters with this name, and not in `backups`
+    damaged: frozenset[str] = frozenset()  # the names of backups that have failed a check
+    manifests: tuple[Manifest, ...] = ()  # all that can be read, from old to new
+    attribution: Attribution = field(default_factory=Attribution)
 
 
 async def list_backups(store: SnapshotStore, cluster: str) -> StoredBackups:
@@ -57,21 +65,33 @@ async def list_backups(store: SnapshotStore, cluster: str) -> StoredBackups:
     gate = asyncio.Semaphore(READ_AT_ONCE)
     names = [name for name in sizes if name.endswith(".json")]
     read = await asyncio.gather(*(_try_manifest(store, name, gate) for name in names))
-    whole, halved, unreadable, untrusted = [], [], [], []
-    for name, manifest in zip(names, read, strict=True):
-        if isinstance(manifest, str):
-            unreadable.append((name, manifest))
-        elif not (found := authenticity_of(manifest, store.keyring)).is_accepted:
+    unreadable = [(name, x) for name, x in zip(names, read, strict=True) if isinstance(x, str)]
+    manifests = [each for each in read if isinstance(each, Manifest)]
+    manifests.sort(key=lambda manifest: (manifest.taken_at, manifest.revision))
+    attribution = Attribution.of(Lineage.of(store.keyring.state), manifests)
+    whole, halved, untrusted, foreign = [], [], [], []
+    for manifest in manifests:
+        if not (found := authenticity_of(manifest, store.keyring)).is_accepted:
             untrusted.append((manifest, found.doubt))
         elif sizes.get(manifest.snapshot_name) != manifest.stored_size:
-            halved.append(name)
-        else:
+            halved.append(manifest.manifest_name)
+        elif attribution.selects_backup(manifest):
             whole.append(manifest)
+        else:
+            foreign.append(manifest)
     snapshots = (name for name in sizes if name.endswith(SNAPSHOT_ENDINGS))
     bare = [name for name in snapshots if _manifest_beside(name) not in sizes]
-    whole.sort(key=lambda manifest: (manifest.taken_at, manifest.revision))
+    damaged = frozenset(each.name for each in manifests if each.name + DAMAGED in sizes)
     return StoredBackups(
-        tuple(whole), tuple(bare), tuple(halved), tuple(unreadable), tuple(untrusted)
+        tuple(whole),
+        tuple(bare),
+        tuple(halved),
+        tuple(unreadable),
+        tuple(untrusted),
+        tuple(foreign),
+        damaged,
+        tuple(manifests),
+        attribution,
     )
 
 
@@ -116,13 +136,35 @@ async def keep_backup(
 
 async def mark_proved(store: SnapshotStore, manifest: Manifest) -> None:
     """Record in the store that the backup was restored as a test; `manifest` contains the time."""
-    await store.replace(manifest.manifest_name, manifest_bytes(manifest))
+    if not is_foreign(store, manifest):
+        await store.replace(manifest.manifest_name, manifest_bytes(manifest))
+
+
+def is_foreign(store: SnapshotStore, manifest: Manifest) -> bool:
+    """Tell whether the state knows that this backup is not of its cluster."""
+    own = Lineage.of(store.keyring.state)
+    return bool(own.timelines) and not own.owns(manifest)
+
+
+async def mark_verdict(store: SnapshotStore, name: str, *, is_damaged: bool) -> None:
+    """Record the result of a check for all machines, if this one may write to the store."""
+    with suppress(StoreFailed, AlreadyThere, SpecError):
+        if is_damaged and not is_foreign(store, await read_manifest(store, f"{name}.json")):
+            await store.put(name + DAMAGED, b"This backup has failed a check.\n")
+        elif not is_damaged and await store.list(name + DAMAGED):
+            await store.delete(name + DAMAGED)
+
+
+async def state_copies_of(store: SnapshotStore, name: str) -> list[str]:
+    """List the copies of the state beside a backup, from old to new."""
+    return [each.name for each in await store.list(f"{name}.") if each.name.endswith(".state")]
 
 
 async def discard_backup(store: SnapshotStore, name: str) -> None:
     """Delete the backup with this name. Its manifest goes last, so that `finish_deletions` finds it
     after an interruption."""
-    for ending in (*SNAPSHOT_ENDINGS, ".state", V2_ENDING, V2_ENDING + SEALED, ".json"):
+    copies = [each.removeprefix(name) for each in await state_copies_of(store, name)]
+    for ending in (*SNAPSHOT_ENDINGS, *copies, DAMAGED, V2_ENDING, V2_ENDING + SEALED, ".json"):
         try:
             await store.delete(name + ending)
         except NotThere:
@@ -135,10 +177,11 @@ async def discard_backup(store: SnapshotStore, name: str) -> None:
 
 async def finish_deletions(store: SnapshotStore, stored: StoredBackups) -> None:
     """Delete what is left of backups whose snapshot is gone. Incomplete snapshots stay."""
-    for manifest_name in stored.without_snapshot:
-        if not await store.list(_snapshot_beside(manifest_name)):
+    for manifest in filter(stored.attribution.selects_backup, stored.manifests):
+        is_incomplete = manifest.manifest_name in stored.without_snapshot
+        if is_incomplete and not await store.list(f"{manifest.name}.db"):
             with suppress(FileLocked):  # it was written later, so its lock ends later
-                await discard_backup(store, manifest_name.removesuffix(".json"))
+                await discard_backup(store, manifest.name)
 
 
 @asynccontextmanager
@@ -207,11 +250,6 @@ async def _require_same(store: SnapshotStore, manifest: Manifest) -> None:
             why="It was probably left by an interrupted save.",
             remedy="Delete this file, which has no manifest and so is not a backup. Then run this again.",
         )
-
-
-def _snapshot_beside(manifest_name: str) -> str:
-    """The beginning of its name."""
-    return manifest_name.removesuffix(".json") + ".db"
 
 
 def _manifest_beside(snapshot_name: str) -> str:

@@ -14,6 +14,7 @@ from pathlib import Path
 from etcdpilot.backups.catalogue import (
     StoredBackups,
     fetched,
+    is_foreign,
     list_backups,
     manifest_path,
     read_manifest,
@@ -21,8 +22,9 @@ from etcdpilot.backups.catalogue import (
 )
 from etcdpilot.backups.comparing import compared_with
 from etcdpilot.backups.directory import DirectoryStore
-from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore
+from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, StoreFailed
 from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.signing import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.backups.unpacking import ANOTHER, BackupInput, NoSnapshot, head_of, no_key, readable
@@ -118,6 +120,8 @@ async def snapshot_named(
     manifest, keyring = await _manifest_named(word, store, cluster), store.keyring
     is_named = word != "latest" and not is_latest
     notes = require_authentic(manifest, manifest.name, keyring, is_named=is_named)
+    if is_foreign(store, manifest):
+        notes += ("It is a backup of another cluster.",)
     if manifest.encryption is not None and not keyring.identities():
         raise no_key(manifest.name, manifest, has_keys=False)  # before a long download
     async with stored_file(store, manifest) as (path, is_copy):
@@ -172,6 +176,15 @@ async def _require_as_signed(path: Path, name: str, manifest: Manifest, sha256: 
         raise NoSnapshot(f"{name} is damaged.", fault, ANOTHER, name)
 
 
+async def is_as_saved(store: SnapshotStore, manifest: Manifest) -> bool | None:
+    """Compare a stored snapshot with its SHA-256, which needs no key. None if it cannot be read."""
+    try:
+        async with stored_file(store, manifest) as (path, _):
+            return await asyncio.to_thread(digest_of, path) == manifest.stored_sha256
+    except (StoreFailed, OSError):
+        return None
+
+
 def digest_of(path: Path) -> str:
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
@@ -208,9 +221,10 @@ async def _manifest_named(word: str, store: SnapshotStore, cluster: str) -> Mani
         except NotThere:
             raise await _no_such_backup(name, store, cluster) from None
     stored = await backups(store, cluster)
-    every = sorted(
-        (*stored.backups, *(manifest for manifest, _ in stored.untrusted)),
-        key=lambda manifest: (manifest.taken_at, manifest.revision),
+    complete = [x for x in stored.manifests if x.manifest_name not in stored.without_snapshot]
+    every = list(filter(stored.attribution.selects_backup, complete))
+    stored.attribution.require_one(
+        set(map(timeline_of, every)), map(timeline_of, complete), store.url
     )
     if not every:
         raise NoBackup(

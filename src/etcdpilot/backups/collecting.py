@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -13,6 +13,7 @@ from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.comparing import compared_with
 from etcdpilot.backups.encrypting import drafts_in
 from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.saving import Saved, count_offline
 from etcdpilot.backups.source import ANSWER_SECONDS
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -144,7 +145,8 @@ async def collect_one(
             )
         manifest = await manifest_of(found, verdict, draft.path, connection, cluster, cluster_id)
         await asyncio.to_thread(drafts.encrypt)
-        manifest, _ = drafts.finished(manifest)
+        lineage = Lineage.of(store.keyring.state).name_for(cluster_id) if cluster_id else ""
+        manifest, _ = drafts.finished(replace(manifest, lineage=lineage))
         fresh = await keep_backup(store, manifest, drafts.stored.path)
     where = f"{store.url}/{manifest.snapshot_name}"
     return Saved(manifest, where, verdict.notes, fresh, keys_compared=verdict.keys_compared)

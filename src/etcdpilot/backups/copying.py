@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
-from etcdpilot.backups.catalogue import keep_backup, stored_v2_size
+from etcdpilot.backups.catalogue import keep_backup, state_copies_of, stored_v2_size
 from etcdpilot.backups.checking import backups, digest_of, stored_file
-from etcdpilot.backups.interface import NotThere, SnapshotStore, StoreFailed, read_all
+from etcdpilot.backups.interface import AlreadyThere, NotThere, SnapshotStore, StoreFailed, read_all
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
@@ -67,7 +67,7 @@ async def copy_backup(manifest: Manifest, first: SnapshotStore, second: Snapshot
         if await asyncio.to_thread(digest_of, path) != manifest.stored_sha256:
             what = f"{manifest.snapshot_name} in {first.url} differs from its manifest."
             raise DamagedOriginal(first.url, what)
-        with suppress(NotThere):
-            state = await read_all(first, manifest.state_name, STATE_EXPORT.largest)
-            await second.replace(manifest.state_name, state)
+        for name in await state_copies_of(first, manifest.name):
+            with suppress(NotThere, AlreadyThere):
+                await second.put(name, await read_all(first, name, STATE_EXPORT.largest))
         await keep_backup(second, manifest, path, v2)

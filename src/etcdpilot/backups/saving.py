@@ -13,6 +13,7 @@ from etcdpilot.backups.directory import give_name
 from etcdpilot.backups.encrypting import Drafts, drafts_in, not_written
 from etcdpilot.backups.interface import AlreadyThere, SnapshotStore
 from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.source import ANSWER_SECONDS
 from etcdpilot.backups.v2_keys import V2Exporter, no_v2_export
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -58,7 +59,8 @@ async def save_to_store(
     with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
         manifest, verdict = await _take(connection, member, cluster, drafts, clock)
         export = await v2(manifest)
-        manifest = replace(manifest, scheduled=scheduled, v2=export.copy)
+        lineage = Lineage.of(store.keyring.state).name_for(manifest.cluster_id)
+        manifest = replace(manifest, scheduled=scheduled, v2=export.copy, lineage=lineage)
         manifest, v2_file = drafts.finished(manifest, export.content)
         fresh = await keep_backup(store, manifest, drafts.stored.path, v2_file)
     where = f"{store.url}/{manifest.snapshot_name}"

@@ -114,6 +114,7 @@ def restore(
     Without FILE or a moment, an interrupted restore continues. To bring back only some keys, see
     `kv undo`.
     """
+    from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
     from etcdpilot.workflows.execute import execute
     from etcdpilot.workflows.recovering import RestoreOptions
     from etcdpilot.workflows.restore import (
@@ -136,6 +137,8 @@ def restore(
         )
 
     async def restore_named(word: str) -> None:
+        if of_another and not into and not REQUESTED.get():
+            REQUESTED.set(ANOTHER_CLUSTER)
         finder = Finder(call.file, call.state, url)
         async with snapshot_or_moment(finder, word, moment, ignore_hash=ignore_hash) as found:
             if word == "latest" and not into and (advice := later_recording(finder, found)):
@@ -146,7 +149,7 @@ def restore(
                 source_state(call),
                 found.manifest,
                 without_checksum=without_checksum,
-                of_another=of_another,
+                of_another=of_another or bool(REQUESTED.get()),
             )
             terms = replace(terms, moment=moment)
             await restore_from(SnapshotFile(found.path, found.name, terms, found.is_temporary))

@@ -12,7 +12,7 @@ import click
 
 from etcdpilot.console import sharing
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import find_where, with_store
+from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.dialog import confirm
 from etcdpilot.console.groups import RenamedOption, Verbs
 from etcdpilot.console.invocation import (
@@ -169,6 +169,7 @@ def new_key(call: Invocation, target: str | None) -> None:
 
 @state.command(name="take-over")
 @shared(FILE, OUTPUT)
+@with_lineage
 @with_store
 @click.option(
     "--decrypt-with",

@@ -45,8 +45,14 @@ def remember_for_reading(ctx: click.Context, option: click.Parameter, value: Any
     """Until the command ends."""
     if value and not ctx.resilient_parsing:
         from etcdpilot.backups.keyring import KEY_FILES, WITHOUT_SIGNATURE
+        from etcdpilot.backups.lineage import REQUESTED
 
-        setting: ContextVar[Any] = KEY_FILES if option.multiple else WITHOUT_SIGNATURE
+        settings: dict[str | None, ContextVar[Any]] = {
+            "decrypt_with": KEY_FILES,
+            "without_signature": WITHOUT_SIGNATURE,
+            "lineage": REQUESTED,
+        }
+        setting = settings[option.name]
         ctx.call_on_close(partial(setting.reset, setting.set(value)))
 
 
@@ -56,6 +62,13 @@ without_signature = click.option(
     expose_value=False,
     callback=remember_for_reading,
     help="Accept backups whose signature is missing, wrong, or of an unknown key.",
+)
+with_lineage = click.option(
+    "--lineage",
+    metavar="ID",
+    expose_value=False,
+    callback=remember_for_reading,
+    help="Use the backups of another cluster with this name. `backup list` shows the ID.",
 )
 decrypt_with = click.option(
     "--decrypt-with",
@@ -71,14 +84,16 @@ decrypt_with = click.option(
 def key_options() -> list[str]:
     """Those of this command, for advice that reads the same backup."""
     from etcdpilot.backups.keyring import KEY_FILES, WITHOUT_SIGNATURE
+    from etcdpilot.backups.lineage import REQUESTED
 
     words = [word for file in KEY_FILES.get() for word in ("--decrypt-with", file)]
+    words += ["--lineage", REQUESTED.get()] if REQUESTED.get() else []
     return [*words, *(["--without-signature"] if WITHOUT_SIGNATURE.get() else [])]
 
 
 def with_keys(command: Callback) -> Callback:
     """For every command that reads a backup."""
-    return decrypt_with(without_signature(command))
+    return decrypt_with(without_signature(with_lineage(command)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,13 +194,14 @@ def naming_second_store(where: BackupLocation, *more: type[EtcdpilotError]) -> I
     """It is not used without being asked for, because it may lack the newest backups."""
     from etcdpilot.backups.checking import NoBackup
     from etcdpilot.backups.interface import StoreFailed
+    from etcdpilot.backups.lineage import UnclearLineage
     from etcdpilot.backups.unpacking import NoSnapshot
     from etcdpilot.libs.snapshot.values import FaultKind
 
     try:
         yield
     except EtcdpilotError as error:
-        if not isinstance(error, (StoreFailed, NoBackup, NoSnapshot, *more)):
+        if not isinstance(error, (StoreFailed, NoBackup, NoSnapshot, UnclearLineage, *more)):
             raise
         backup = where.chosen.wanted.backup
         copy = backup.copy.store.rstrip("/") if backup and backup.copy else where.store.url

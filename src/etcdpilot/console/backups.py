@@ -82,6 +82,15 @@ def backups_text(stored: StoredBackups, url: str) -> str:
     head = ("taken at", "revision", "keys", "size", "member", "etcd", "test restore", "name")
     width = terminal_width() if sys.stdout.isatty() else None
     lines = [fitting(head, rows, width)] if rows else [f"No backups in {clean(url)}."]
+    by_lineage: dict[str, list[tuple[str, ...]]] = {}
+    for manifest in stored.foreign if stored.attribution.is_certain else stored.backups:
+        by_lineage.setdefault(_lineage(stored, manifest), []).append(_manifest_cells(manifest))
+    if stored.foreign or len(by_lineage) > 1:
+        whose = "Another cluster with this name" if stored.foreign else "A cluster with this name"
+        lines = lines if stored.foreign and rows else []
+        for lineage, cells in by_lineage.items():
+            lines += [f"! {whose}, lineage {clean(lineage)}:", fitting(head, cells, width)]
+    lines += [f"{mark(False)} {clean(name)}: damaged" for name in sorted(stored.damaged)]
     lines += [
         f"! {clean(name)}: not a complete backup, because its manifest is missing; it was interrupted or is still being saved"
         for name in stored.without_manifest
@@ -96,6 +105,12 @@ def backups_text(stored: StoredBackups, url: str) -> str:
         for manifest, why in stored.untrusted
     ]
     return "\n".join(lines)
+
+
+def _lineage(stored: StoredBackups, manifest: Manifest) -> str:
+    from etcdpilot.backups.lineage import timeline_of
+
+    return stored.attribution.lineage_of(timeline_of(manifest))
 
 
 def fitting(head: Sequence[str], rows: Sequence[Sequence[str]], width: int | None) -> str:
@@ -125,8 +140,11 @@ def _manifest_cells(manifest: Manifest) -> tuple[str, ...]:
 
 
 def backups_document(stored: StoredBackups) -> dict[str, Any]:
+    complete = sorted((*stored.backups, *stored.foreign), key=lambda each: each.taken_at)
     return {
-        "backups": [{"name": manifest.name, **manifest.to_json()} for manifest in stored.backups],
+        "backups": [{"name": manifest.name, **manifest.to_json()} for manifest in complete],
+        "foreign": [{"name": x.name, "lineage": _lineage(stored, x)} for x in stored.foreign],
+        "damaged": sorted(stored.damaged),
         "without_manifest": list(stored.without_manifest),
         "without_snapshot": list(stored.without_snapshot),
         "unreadable": [{"name": name, "why": why} for name, why in stored.unreadable],

@@ -186,6 +186,8 @@ LOGINS = Record("logins.json", KnownLogins, KnownLogins(), if_damaged=None)
 BACKUP_SIGNING = Record[SigningKey | None](
     "backup-signing.json", SigningKey, None, if_damaged=damaged_record
 )
+# Tells clusters with an equal ID apart: see `backups/lineage.py`.
+LINEAGE_SUFFIX = Record("lineage.json", str, "", if_damaged=None)
 BACKUP_KEY = file_record("backup-key.txt")  # decrypts them; in the format of `age-keygen`
 
 # ---- operations ----
@@ -207,6 +209,8 @@ REPLACED = Record[Mapping[str, str]]("replaced-members.json", dict[str, str], {}
 
 # The newest verified backup, so that `status` does not need to ask the store.
 LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_damaged=None)
+# The cluster ID of the last backup, for a state without an identity, as of an external cluster.
+SAVED_CLUSTER = Note("saved-cluster.json", str, "", if_damaged=None)
 LAST_COPY = Note[LastCopy | None]("last-copy.json", LastCopy, None, if_damaged=None)
 # Times in seconds since 1970 and the bytes in use, oldest first.
 SIZES = Note[tuple[tuple[float, int], ...]](

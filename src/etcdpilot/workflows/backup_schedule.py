@@ -122,7 +122,8 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
     from etcdpilot.workflows.backups import completed, note_verified, with_signer, with_warnings
 
     wanted = on_members(context.wanted)
-    kept = (await backups(store, context.wanted.name)).backups
+    stored = await backups(store, context.wanted.name)
+    foreign = {(each.taken_at, each.sha256) for each in stored.foreign}
     identity, former = context.state.identity(), context.state.read(FORMER)
     present = int(identity.cluster_id, 16) if identity is not None and identity.formed else None
     for member in context.wanted.members:
@@ -136,7 +137,9 @@ async def collect(context: ClusterContext, store: SnapshotStore) -> AsyncIterato
         if wanted.scheduled and (why := why_overdue(found_there, every, context.clock.now())):
             log = f"journalctl -u {timer_unit(member)}"
             yield NotKept(member.name, "", f"{why}. On the host, this shows the reason: {log}")
-        for found in not_collected(found_there, kept, context.clock.now()):
+        for found in not_collected(found_there, stored.backups, context.clock.now()):
+            if (found.taken_at, found.sha256) in foreign:
+                continue  # an earlier cluster on this host has left it
             before = former_at(found.taken_at, former)
             result = await collect_one(
                 found,

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import platform
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -16,7 +17,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.errors import EtcdpilotError, Outdated, SpecError
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
@@ -25,6 +26,7 @@ from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.restoring import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.last_backup import forget_backup, note_backup
+from etcdpilot.state.records import SAVED_CLUSTER
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.workflows.opening_stores import LOCAL_STORE as LOCAL_STORE
 from etcdpilot.workflows.opening_stores import keyring_of as keyring_of
@@ -33,16 +35,21 @@ from etcdpilot.workflows.opening_stores import store_of as store_of
 from etcdpilot.workflows.opening_stores import stores_of as stores_of
 
 if TYPE_CHECKING:
+    from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.interface import SnapshotStore
     from etcdpilot.backups.saving import Saved
     from etcdpilot.libs.snapshot.values import Manifest
+    from etcdpilot.model.state.generations import Outdatedness
     from etcdpilot.planning.commands.retention import Kept
     from etcdpilot.workflows.opening import ClusterContext
     from etcdpilot.workflows.recovering import Drilled
     from etcdpilot.workflows.selected import SelectedCluster
 
 IN_USE = "in use"
-INHERITED = "the newest of an earlier cluster with this name"
+UNATTRIBUTED = (
+    "Nothing is deleted, because this machine cannot tell which backups are of this cluster. "
+    "Take a backup here first, or add --lineage ID."
+)
 TEMPORARY = "drill"  # the folder and the name of the cluster in which a backup is tested
 
 
@@ -58,6 +65,11 @@ async def completed(saved: Saved, context: ClusterContext, store: SnapshotStore)
     from etcdpilot.workflows.state_in_backups import keep_state_copy
 
     wanted, root = context.wanted, context.state.root
+    if context.state.identity() is None and saved.manifest.cluster_id and store.keyring.state:
+        context.state.note(SAVED_CLUSTER, as_hex(saved.manifest.cluster_id))
+    if await follows_foreign(store, saved.manifest):
+        warning = f"Another cluster named {wanted.name} has backups in {store.url}. This one neither uses nor deletes them."
+        saved = replace(saved, warnings=(*saved.warnings, warning))
     if note := await keep_state_copy(wanted, root, store, saved.manifest):
         saved = replace(saved, notes=(*saved.notes, note))
     if context.state.places.is_shared and store.url == context.state.backups.absolute().as_uri():
@@ -67,6 +79,23 @@ async def completed(saved: Saved, context: ClusterContext, store: SnapshotStore)
         opening = partial(open_with_login, wanted=wanted, root=root)
         saved = await with_copy(saved, wanted, context.state, store, opening)
     return saved
+
+
+async def follows_foreign(store: SnapshotStore, new: Manifest) -> bool:
+    """Tell whether the backup before this one is another cluster's."""
+    from etcdpilot.backups.catalogue import is_foreign, read_manifest
+
+    with suppress(EtcdpilotError):
+        names = {each.name for each in await store.list(f"{new.cluster}/")} - {new.manifest_name}
+        if others := [each for each in names if each.endswith(".json")]:
+            return is_foreign(store, await read_manifest(store, max(others)))
+    return False
+
+
+async def outdated_settings(context: ClusterContext) -> Outdatedness | None:
+    from etcdpilot.workflows.outdated import HINT_SECONDS, find_outdatedness
+
+    return await find_outdatedness(context, HINT_SECONDS) if context.wanted.has_hosts else None
 
 
 def with_signer(saved: Saved, wanted: ClusterSpec) -> Saved:
@@ -116,9 +145,17 @@ async def save(
             connection, source, cluster, place, context.clock, v2=v2, keyring=keyring
         )
         return with_signer(saved, context.wanted)
-    saved = await save_to_store(
-        connection, source, cluster, place, context.clock, scheduled=scheduled, v2=v2
-    )
+    checking = asyncio.create_task(outdated_settings(context)) if context.wanted.backup else None
+    try:
+        saved = await save_to_store(
+            connection, source, cluster, place, context.clock, scheduled=scheduled, v2=v2
+        )
+        if checking and (outdated := await checking):
+            warning = f"{outdated.what} This backup may be in a former store, or encrypted for former keys."
+            saved = replace(saved, warnings=(*saved.warnings, warning))
+    finally:
+        if checking:
+            checking.cancel()
     return with_signer(await completed(saved, context, place), context.wanted)
 
 
@@ -188,29 +225,35 @@ async def prune(
     kept as long as `stream` says, and are deleted before the snapshots that they need."""
     from etcdpilot.backups.catalogue import finish_deletions
     from etcdpilot.backups.checking import backups
+    from etcdpilot.backups.lineage import timeline_of
     from etcdpilot.backups.stream.pruning import delete_segments, expired_segments
-    from etcdpilot.planning.commands.retention import Kept, expendable, kept
+    from etcdpilot.planning.commands.retention import Kept, kept
     from etcdpilot.state.restores import unfinished
     from etcdpilot.workflows.recorded_changes import chains_in
 
     stored, now = await backups(store, cluster), datetime.now(UTC)
     restore = unfinished(StateFolder(root))
-    staying, gone, only_hidden = list(kept(stored.backups, policy, now, every=every)), [], False
-    chains, own = chains_in(store, cluster, root), () if every else own_cluster_ids(root)
-    expired = await expired_segments(chains, now - (stream or StreamSpec()).keep, own)
-    inherited = newest_of_others(stored.backups, own)
+    lineages = {stored.attribution.lineage_of(timeline_of(each)) for each in stored.manifests}
+    if lineages and not stored.attribution.is_certain and (len(lineages) > 1 or not every):
+        return Pruned((), (), url=store.url, warnings=(UNATTRIBUTED,))
+    rules = partial(kept, policy=policy, now=now, every=every)
+    staying = await kept_after_checks(store, stored, rules, marks=delete)
+    kept_names = {each.manifest.name for each in staying}
+    gone, only_hidden, chains = [], False, chains_in(store, cluster, root)
+    expired = await expired_segments(chains, now - (stream or StreamSpec()).keep, stored)
     if delete and not await delete_segments(chains, expired.segments):
         expired = replace(
             await expired_segments(chains, datetime.min.replace(tzinfo=UTC)), segments=()
         )
     if delete:
         await finish_deletions(store, stored)
-    for manifest in expendable(stored.backups, policy, now, every=every):
+    for manifest in (each for each in stored.backups if each.name not in kept_names):
         protection = await store.protection(manifest.snapshot_name)
         is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
         reason = IN_USE if is_needed else protection.lock
         reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
-        reason = reason or (INHERITED if manifest.name in inherited else "")
+        if not every and is_ahead(manifest, stored.backups[-1]):
+            reason = reason or "has a higher revision than the newest"
         if delete and not reason:
             reason = await discard(store, manifest, root)
         if reason:
@@ -224,17 +267,42 @@ async def prune(
     )
 
 
-def newest_of_others(stored: Sequence[Manifest], own: Collection[str]) -> set[str]:
-    """One name for each cluster ID that is not `own`. After the loss of a cluster and its state, an
-    empty one with the same name may save into this store, and must not push the last data out."""
-    newest = {as_hex(each.cluster_id): each.name for each in stored if each.cluster_id}
-    return {name for cluster_id, name in newest.items() if own and cluster_id not in own}
+def is_ahead(manifest: Manifest, newest: Manifest) -> bool:
+    """An external cluster that is built again keeps its ID. Only its revision shows the loss."""
+    return manifest.cluster_id == newest.cluster_id and manifest.revision > newest.revision
 
 
-def own_cluster_ids(root: Path | None) -> tuple[str, ...]:
-    from etcdpilot.workflows.recovering import clusters_of
+async def kept_after_checks(
+    store: SnapshotStore,
+    stored: StoredBackups,
+    rules: Callable[[Sequence[Manifest]], Sequence[Kept]],
+    *,
+    marks: bool,
+) -> list[Kept]:
+    """Apply the rules so that a backup goes only if the next one that stays was read, and is
+    intact. A damaged one fills no place, and stays as long as a sound one would."""
+    from etcdpilot.backups.catalogue import mark_verdict
+    from etcdpilot.backups.checking import is_as_saved
+    from etcdpilot.planning.commands.retention import Kept, displacing
 
-    return clusters_of(StateFolder(root)) if root else ()
+    verdicts: dict[str, bool | None] = dict.fromkeys(stored.damaged, False)
+    while True:
+        usable = [each for each in stored.backups if verdicts.get(each.name, True)]
+        staying = list(rules(usable))
+        unread = [x for x in displacing(stored.backups, staying) if x.name not in verdicts]
+        if not unread:
+            break
+        for manifest in unread:
+            verdicts[manifest.name] = await is_as_saved(store, manifest)
+            if marks and verdicts[manifest.name] is False:
+                await mark_verdict(store, manifest.name, is_damaged=True)
+    due = {each.manifest.name for each in rules(stored.backups)}
+    for manifest in stored.backups:
+        verdict = verdicts.get(manifest.name, True)
+        is_displaced = bool(usable) and manifest.taken_at < usable[-1].taken_at
+        if not verdict and (manifest.name in due or not is_displaced):
+            staying.append(Kept(manifest, ("unreadable" if verdict is None else "damaged",)))
+    return staying
 
 
 async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
@@ -350,7 +418,17 @@ async def prune_both(
     every: bool = False,
 ) -> Pruned:
     """With the first store, the second one is pruned too. Each is judged by the backups that it
-    has, so one that lags behind loses none that it needs."""
+    has, so one that lags behind loses none that it needs. An outdated machine deletes nothing: if
+    the user has asked for `every` backup, that raises Outdated."""
+    from etcdpilot.workflows.opening import open_cluster
+
+    if wanted.has_hosts and StateFolder(root).identity() is not None:
+        async with open_cluster(wanted, root) as context:
+            outdated = await outdated_settings(context)
+        if outdated and every:
+            raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy)
+        if outdated:
+            return Pruned((), (), warnings=(f"{outdated.what} So no backup is deleted.",))
     stream = wanted.backup.stream if wanted.backup else None
     pruned = await prune(
         store, wanted.name, policy, root, delete=delete, every=every, stream=stream
@@ -390,7 +468,9 @@ async def take_backup(
 
 def record_verdict(root: Path, store: SnapshotStore, manifest: Manifest, *, sound: bool) -> None:
     """For `status`: the backup is the newest verified one, or it does not count any more."""
-    if sound:
+    from etcdpilot.backups.catalogue import is_foreign
+
+    if sound and not is_foreign(store, manifest):
         note_verified(root, manifest, f"{store.url}/{manifest.snapshot_name}")
     else:
         record_damage(root, manifest.name)

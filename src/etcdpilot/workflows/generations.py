@@ -27,7 +27,7 @@ from etcdpilot.observing.generations import ANSWER_SECONDS, HostGenerations
 from etcdpilot.rendering.marker import generation_path
 from etcdpilot.state.generations import digests_of_parts, note_had
 from etcdpilot.state.lock import user
-from etcdpilot.state.records import FORMER, GENERATION, PASSWORDS
+from etcdpilot.state.records import FORMER, GENERATION, LINEAGE_SUFFIX, PASSWORDS
 from etcdpilot.workflows.outdated import (
     cluster_ids_of,
     digest_of,
@@ -100,6 +100,8 @@ class StageGenerations:
         context, state = self.context, self.context.state
         if state.identity() is None or state.command == "destroy":
             return
+        if context.wanted.token and not context.identity.formed and not state.read(LINEAGE_SUFFIX):
+            state.write(LINEAGE_SUFFIX, f"-{secrets.token_hex(4)}")
         parent = latest(state, self.on_hosts)
         made = authorship(
             UPKEEP if context.automatic else state.command, parent, context.clock.now()
@@ -155,6 +157,8 @@ def successor(
     *,
     is_finished: bool,
 ) -> Generation:
+    if parent and parent.lineage_suffix and not state.read(LINEAGE_SUFFIX):
+        state.write(LINEAGE_SUFFIX, parent.lineage_suffix)
     own = cluster_ids_of(state)
     earlier = (each for each in (parent.cluster_ids if parent else ()) if each not in own)
     return Generation(
@@ -167,6 +171,7 @@ def successor(
         has_passwords=bool(state.names(PASSWORDS)),
         parts=digests_of_parts(state) if is_finished else {},
         file=file,
+        lineage_suffix=state.read(LINEAGE_SUFFIX),
     )
 
 

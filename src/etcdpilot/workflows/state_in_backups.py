@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.backups.interface import NAME, NotThere, SnapshotStore, StoredFile
+from etcdpilot.backups.catalogue import list_backups, state_copies_of
+from etcdpilot.backups.interface import NAME, AlreadyThere, NotThere, SnapshotStore, StoredFile
 from etcdpilot.model.errors import Busy, EtcdpilotError
 from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.observing.clock import SystemClock
@@ -41,26 +43,35 @@ async def keep_state_copy(
         return "the state directory was not copied, because another command is changing it"
     except StateUnavailable:
         return "the state was not copied, because its store cannot be used"
-    await store.replace(manifest.state_name, copy)
+    await add_copy(store, manifest, copy)
     return ""
 
 
 async def renew_state_copy(wanted: ClusterSpec, state: StateFolder) -> None:
-    """Replace the copy next to the newest backup, with the lock. A store that fails does not stop
+    """Add a copy to this cluster's newest backup, with the lock. A store that fails does not stop
     the change."""
     assert wanted.backup is not None
     try:
         for store in stores_of(wanted, state.root):
             async with asyncio.timeout(STORE_SECONDS):
                 with suppress(NotThere):
-                    files = await store.list(f"{wanted.name}/")
-                    for name in [each.name for each in files if may_be_a_copy(each)][-1:]:
-                        await store.replace(name, seal_state(state, wanted.backup.recovery_key))
+                    stored = await list_backups(store, wanted.name)
+                    if own := list(filter(stored.attribution.own.owns, stored.manifests)):
+                        copy = seal_state(state, wanted.backup.recovery_key)
+                        await add_copy(store, own[-1], copy)
     except (EtcdpilotError, TimeoutError) as error:
         why = error.what if isinstance(error, EtcdpilotError) else "The store does not answer."
         tell_on_stderr(
             f"The copy of the state in the backups is outdated now. {why} The next backup has a new one."
         )
+
+
+async def add_copy(store: SnapshotStore, manifest: Manifest, copy: bytes) -> None:
+    """Store it under a new name, because an earlier copy may have keys that this state has lost."""
+    for number in count(len(await state_copies_of(store, manifest.name))):
+        name = f"{manifest.name}.v{number:04d}.state" if number else manifest.state_name
+        with suppress(AlreadyThere):
+            return await store.put(name, copy)
 
 
 def may_be_a_copy(file: StoredFile) -> bool:

@@ -12,6 +12,7 @@ from time import monotonic
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.interface import NoBucket, StoreFailed
+from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.source import statuses_of
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.following import OtherCluster
@@ -27,7 +28,8 @@ from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import RECORDING
-from etcdpilot.workflows.backups import own_cluster_ids, store_of, stores_of, take_backup
+from etcdpilot.workflows.backups import store_of, stores_of, take_backup
+from etcdpilot.workflows.outdated import require_current
 from etcdpilot.workflows.recorded_changes import chains_in
 
 if TYPE_CHECKING:
@@ -147,7 +149,11 @@ async def record(
         notes.mirror = ChainMirror(chains, second)
         jobs.append(keep_copying(notes.mirror, notes, pace))
     if settings is not None:
-        jobs += (keep_pruning(replace(each), settings, notes) for each in (chains, second) if each)
+        jobs += (
+            keep_pruning(opening, replace(each), settings, notes)
+            for each in (chains, second)
+            if each
+        )
     try:
         await first_to_end(tuple(jobs), [])
     finally:
@@ -232,13 +238,19 @@ async def warn_of_release(context: ClusterContext, notes: StreamNotes) -> bool:
     return oldest is not None
 
 
-async def keep_pruning(chains: Chains, settings: StreamSpec, notes: StreamNotes) -> None:
+async def keep_pruning(
+    opening: Opening, chains: Chains, settings: StreamSpec, notes: StreamNotes
+) -> None:
     while True:
         await asyncio.sleep(PRUNE_SECONDS)
         try:
             chains.keys.read_again()
-            since, own = datetime.now(UTC) - settings.keep, own_cluster_ids(notes.root)
-            expired = await expired_segments(chains, since, own)
+            if not Lineage.of(chains.store.keyring.state).timelines:
+                continue
+            async with opening() as context:
+                if context.wanted.has_hosts:
+                    await require_current(context)
+            expired = await expired_segments(chains, datetime.now(UTC) - settings.keep)
             await delete_segments(chains, expired.segments)
         except EtcdpilotError as error:
             notes.says(f"! Old segments were not deleted: {error.what} {error.why}")

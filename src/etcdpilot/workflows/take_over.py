@@ -7,7 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.backups.catalogue import list_backups
 from etcdpilot.backups.interface import read_all
+from etcdpilot.backups.lineage import REQUESTED, Attribution, Lineage, timeline_of
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.users import ROOT
@@ -58,10 +60,25 @@ async def fetch_state(
     private = private_key_for(public, secret(public))
     operator = ROOT if wanted.tls.issuer.issues_here else ""
     trusted = await trusted_by_members(wanted)
+    if REQUESTED.get() or not trusted:
+        copies = await of_one_lineage(copies, store, wanted.name)
     name, found = newest_of_cluster(copies, private, trusted, operator)
     with locked(StateFolder(root), COMMAND, SystemClock().now()) as state:
         import_state(state, wanted.name, found, name)
     return name
+
+
+async def of_one_lineage(
+    copies: list[tuple[str, bytes]], store: SnapshotStore, cluster: str
+) -> list[tuple[str, bytes]]:
+    """Leave out the copies of other clusters. The state here may be outdated, so it is ignored."""
+    stems = {name.removesuffix(".state").partition(".v0")[0] for name, _ in copies}
+    manifests = [x for x in (await list_backups(store, cluster)).manifests if x.name in stems]
+    attribution = Attribution.of(Lineage(), manifests)
+    selected = {timeline_of(each) for each in manifests if attribution.selects_backup(each)}
+    attribution.require_one(selected, map(timeline_of, manifests), store.url)
+    foreign = tuple(each.name for each in manifests if timeline_of(each) not in selected)
+    return [(name, copy) for name, copy in copies if not name.startswith(foreign)]
 
 
 def nothing_to_take_over(places: RecordPlaces) -> Refused:

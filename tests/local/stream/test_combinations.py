@@ -142,16 +142,17 @@ def test_the_second_store_and_the_private_key_are_enough(cluster: Recording) -> 
     words = ("restore", "--at", "latest", "--yes-i-mean", "dev")
     assert f"export ETCDPILOT_BACKUPS=file://{second}" in cluster.run(*words, code=2).err
     cluster.environment["ETCDPILOT_BACKUPS"] = second
+    assert "--of-another-cluster" in cluster.run(*words, code=3).err
+    words += ("--of-another-cluster",)
     refused = cluster.run(*words, code=3).err
     assert signer in refused and len(refused.splitlines()) < 12
     cluster.configure(copy=second, signed_by=signer)
     assert "--decrypt-with" in cluster.run(*words, code=3).err
     words += ("--decrypt-with", "key.txt")
-    assert "--of-another-cluster" in cluster.run(*words, code=3).err
     cluster.configure(copy=second, signed_by=signer, keep={"last": 1}, stream={"keep": "1s"})
     cluster.run("backup", "save", "--scheduled")
-    assert "recorded changes need it" in cluster.run("backup", "prune", "--yes").out
-    cluster.run(*words, "--of-another-cluster")
+    assert "No old backups" in cluster.run("backup", "prune", "--yes").out
+    cluster.run(*words)
     assert cluster.read() == "wanted"
 
 

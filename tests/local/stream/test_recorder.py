@@ -13,6 +13,7 @@ import pytest
 
 from etcdpilot.backups.checking import backups
 from etcdpilot.backups.keyring import WITHOUT_SIGNATURE, Keyring
+from etcdpilot.backups.lineage import REQUESTED
 from etcdpilot.backups.stream import following, recorder
 from etcdpilot.backups.stream.moments import NotRecorded, locate
 from etcdpilot.backups.stream.pruning import delete_segments, expired_segments
@@ -35,7 +36,7 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import RECORDING
+from etcdpilot.state.records import RECORDING, SAVED_CLUSTER
 from etcdpilot.workflows.backups import prune, take_backup
 from etcdpilot.workflows.opening import open_external
 from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries
@@ -467,9 +468,7 @@ async def test_a_compaction_that_a_restored_cluster_reports_is_no_gap(
     assert not site.note.gaps and not any("GAP" in each for each in site.said)
 
 
-async def test_a_schedule_keeps_the_last_data_of_an_earlier_cluster(
-    site: Recorded, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_schedule_keeps_the_last_data_of_an_earlier_cluster(site: Recorded) -> None:
     async with site.recording():
         await site.write(3)
     old = await save(site)
@@ -478,13 +477,18 @@ async def test_a_schedule_keeps_the_last_data_of_an_earlier_cluster(
     async with recorded_cluster(new, site.folder) as empty, empty.recording():
         await empty.has_said("Recording from")
         own = (await empty.client.kv.range("x")).header.cluster_id
-    monkeypatch.setattr("etcdpilot.workflows.backups.own_cluster_ids", lambda _: (f"{own:x}",))
+    site.store.keyring = Keyring(state=StateFolder(site.root))
+    StateFolder(site.root).note(SAVED_CLUSTER, f"{own:x}")
     rules = (site.store, "prod", RetentionPolicy(last=1), site.root)
     at_once = StreamSpec(timedelta(0))
     pruned = await prune(*rules, delete=True, stream=at_once)
-    assert not pruned.has_gone and old in [each.manifest.name for each in pruned.kept]
+    assert not pruned.has_gone
+    assert not (await prune(*rules, delete=True, stream=at_once, every=True)).has_gone
+    foreign = (await backups(site.store, "prod")).foreign[-1]
+    assert foreign.name == old
+    before = REQUESTED.set(foreign.lineage)
     assert len((await site.keys_at(PastMoment(revision=4)))[0]) == 3
-    assert len((await prune(*rules, delete=True, stream=at_once, every=True)).gone) == 2
+    REQUESTED.reset(before)
 
 
 async def test_pruning_leaves_every_kept_moment_restorable(site: Recorded) -> None:

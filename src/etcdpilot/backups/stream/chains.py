@@ -16,6 +16,7 @@ from itertools import islice
 
 from etcdpilot.backups.catalogue import SNAPSHOT_ENDINGS
 from etcdpilot.backups.interface import NoBucket, NotThere, SnapshotStore, StoredFile
+from etcdpilot.backups.lineage import Attribution
 from etcdpilot.backups.stream.protection import SegmentKeys
 from etcdpilot.backups.stream.segments import (
     NAME,
@@ -76,6 +77,10 @@ class Chain:
     stretches: tuple[Stretch, ...]
     problems: tuple[str, ...]
     lost_end: str = ""
+
+    def is_selected(self, attribution: Attribution) -> bool:
+        based_at = self.stretches[-1].since if self.stretches else None
+        return attribution.selects(self.cluster_id, based_at)
 
 
 @dataclass

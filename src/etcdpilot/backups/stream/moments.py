@@ -10,10 +10,11 @@ from etcdpilot.backups.checking import backups
 from etcdpilot.backups.stream.chains import BrokenChain, Chain, Chains, Stretch, begins_anew
 from etcdpilot.backups.stream.periods import periods_of
 from etcdpilot.backups.stream.segments import SegmentHead, TimeMark
+from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.reports.stream import in_utc
+from etcdpilot.model.reports.stream import Recording, in_utc
 from etcdpilot.model.units import plural
 
 # While nothing changes, the recorder writes only twice a minute. So the newest segment of a running
@@ -46,7 +47,10 @@ class Located:
 
 async def locate(chains: Chains, moment: PastMoment) -> Located:
     """NotRecorded if it is in no period. BrokenChain if damage hides it."""
-    found = await chains.all()
+    stored, every = await backups(chains.store, chains.cluster), await chains.all()
+    found = [each for each in every if each.is_selected(stored.attribution)]
+    timelines = [each.cluster_id for each in found]
+    stored.attribution.require_one(timelines, (x.cluster_id for x in every), chains.store.url)
     located: Located | None
     if moment.revision:
         located = at_revision(found, moment.revision)
@@ -61,7 +65,7 @@ async def locate(chains: Chains, moment: PastMoment) -> Located:
     if located.cluster_id != found[-1].cluster_id:
         notes += (f"It is from before a restore, when the cluster had the ID {last.cluster_id}.",)
     if moment.time is None and not moment.revision:
-        notes += await later_than(chains, last)
+        notes += later_than(last, stored.backups, chains.noted)
     return replace(located, notes=notes)
 
 
@@ -91,9 +95,10 @@ def at_end(chains: Sequence[Chain]) -> Located | None:
     )
 
 
-async def later_than(chains: Chains, end: SegmentHead) -> tuple[str, ...]:
+def later_than(
+    end: SegmentHead, stored: Sequence[Manifest], noted: Recording | None
+) -> tuple[str, ...]:
     """Notes about data that is newer than the end of this recording."""
-    stored, noted = (await backups(chains.store, chains.cluster)).backups, chains.noted
     notes = [
         f"! The snapshot {each.name} is newer: it has revision {each.revision}, of {in_utc(each.taken_at)}."
         for each in stored[-1:]

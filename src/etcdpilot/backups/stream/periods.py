@@ -48,7 +48,8 @@ def periods_in(chain: Chain) -> list[Period]:
                 last, until = periods[-1].last, periods[-1].until
             why = base.after_gap or "a file of the chain is missing or damaged"
             gap = StreamGap(last, base.revision, until, stretch.since, why)
-            period = Period(chain.cluster_id, base.revision, end.last, stretch.since, end.until)
+            cluster_id = chain.cluster_id.partition("-")[0]
+            period = Period(cluster_id, base.revision, end.last, stretch.since, end.until)
             periods.append(period if stretch is oldest else replace(period, gap=gap))
         reached = end.number
     return periods

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 
+from etcdpilot.backups.catalogue import StoredBackups
+from etcdpilot.backups.checking import backups, is_as_saved
 from etcdpilot.backups.interface import FileLocked, InUse, NotThere
+from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.stream.chains import Chains
 from etcdpilot.backups.stream.segments import segment_name
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest
 
 AT_ONCE = 16
@@ -27,22 +28,24 @@ class ChainPruning:
     unclear: frozenset[str] = frozenset()
 
     def needs(self, manifest: Manifest) -> bool:
-        return manifest.name in self.bases or as_hex(manifest.cluster_id or 0) in self.unclear
+        return manifest.name in self.bases or timeline_of(manifest) in self.unclear
 
 
 async def expired_segments(
-    chains: Chains, keep_since: datetime, own: Collection[str] = ()
+    chains: Chains, keep_since: datetime, stored: StoredBackups | None = None
 ) -> ChainPruning:
-    """Whole stretches that end before that time. The newest one always stays, and if the `own`
-    cluster IDs are known, that of each other chain too."""
-    found = await chains.all()
+    """Find this cluster's stretches that end before that time. The newest one always stays, and
+    none goes unless one with an intact base stays."""
+    stored = stored or await backups(chains.store, chains.cluster)
+    every = await chains.all()
+    found = [each for each in every if each.is_selected(stored.attribution)]
     readable = [chain for chain in found if chain.stretches]
     names: list[str] = []
     bases: set[str] = set()
     for chain in readable:
         numbers = sorted(chains.sizes[chain.cluster_id])
         kept = [each for each in chain.stretches if each.last.until >= keep_since]
-        if chain is readable[-1] or chain.lost_end or (own and chain.cluster_id not in own):
+        if chain is readable[-1] or chain.lost_end:
             kept.append(chain.stretches[-1])
         if (
             chain.problems
@@ -57,8 +60,19 @@ async def expired_segments(
         names += [
             segment_name(chains.cluster, chain.cluster_id, each) for each in numbers if each < first
         ]
-    unclear = {each.cluster_id for each in found if each.lost_end} & chains.sizes.keys()
+    if names and not await has_intact_base(chains, stored, bases):
+        names, bases = [], {each.base.name for chain in found for each in chain.stretches}
+    unclear = {
+        each.cluster_id for each in every if each.lost_end or each not in found
+    } & chains.sizes.keys()
     return ChainPruning(tuple(names), frozenset(bases), frozenset(unclear))
+
+
+async def has_intact_base(chains: Chains, stored: StoredBackups, bases: set[str]) -> bool:
+    for manifest in reversed(stored.backups):
+        if manifest.name in bases - stored.damaged and await is_as_saved(chains.store, manifest):
+            return True
+    return False
 
 
 async def delete_segments(chains: Chains, names: tuple[str, ...]) -> bool:

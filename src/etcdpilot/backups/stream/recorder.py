@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.backups.checking import backups
 from etcdpilot.backups.comparing import hash_of_member
+from etcdpilot.backups.lineage import Lineage
 from etcdpilot.backups.signing import authenticity_of
 from etcdpilot.backups.source import ANSWER_SECONDS, choose_source
 from etcdpilot.backups.stream.appending import (
@@ -36,7 +37,6 @@ from etcdpilot.backups.stream.following import (
 from etcdpilot.backups.stream.periods import gaps_with, periods_in
 from etcdpilot.backups.stream.protection import recipients_digest
 from etcdpilot.backups.stream.segments import ChainBase, SegmentHead, TimeMark, body_of
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.extending import NOT_KNOWN
 from etcdpilot.libs.snapshot.values import KeysHash, Manifest
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
@@ -93,7 +93,7 @@ class Recorder:
         self._connection, self._snapshot = connection, snapshot
         self._listener, self._pace, self._second = listener, pace, second
         self._quota = quota if quota > 0 else DEFAULT_QUOTA
-        self._cluster_id = 0
+        self._cluster_id, self._id = 0, ""
         self._head: SegmentHead  # the last one that was cut; the store may not have it yet
         self._follower: Follower
         self._users = self._release = ""
@@ -107,6 +107,7 @@ class Recorder:
     async def run(self) -> None:
         """Until it is cancelled. Raises OtherCluster, or ClusterFailed if etcd does not answer."""
         self._cluster_id = (await present(self._connection.client())).cluster_id
+        self._id = Lineage.of(self._chains.store.keyring.state).timeline(self._cluster_id)
         self._chains.keys.read_again()  # before any segment is judged by them
         gap = await self._resume()
         while True:
@@ -122,10 +123,6 @@ class Recorder:
             except OtherRecorder:
                 await self._stand_by()
                 gap = await self._resume()
-
-    @property
-    def _id(self) -> str:
-        return as_hex(self._cluster_id)
 
     # ---- where to go on ----
 

@@ -24,7 +24,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codec import decode, encode
 
 SEGMENT_FORMAT = 1
-NAME = re.compile(r"[^/]+\.stream/([0-9a-f]{1,16})/([0-9]{12})\.seg")
+NAME = re.compile(r"[^/]+\.stream/([0-9a-f]{1,16}(?:-[0-9a-f]{8})?)/([0-9]{12})\.seg")
 COUNT, LENGTHS = struct.Struct(">I"), struct.Struct(">BI")
 LEASE = struct.Struct(">qqq")
 LeaseUse = tuple[int, int, int]  # the first revision that uses it, its ID, and its TTL
@@ -65,7 +65,7 @@ class SegmentHead:
     """It has the revisions above `after`, up to `last`. There may be none."""
 
     cluster: str
-    cluster_id: str
+    cluster_id: str  # with the suffix of its lineage, if that has one
     number: int
     previous: str  # the digest of the segment before it
     base: ChainBase

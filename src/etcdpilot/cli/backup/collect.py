@@ -34,7 +34,8 @@ def collect(call: Invocation, url: str | None, pruning: bool) -> None:
     where = find_where(call.file, call.state, url, needs_hosts=True)
     kept, failed = asyncio.run(collect_all(where, quiet=call.wants_json))
     if pruning:
-        asyncio.run(prune_store(where.chosen, where.store))
+        for warning in asyncio.run(prune_store(where.chosen, where.store)).warnings:
+            click.echo(f"! {clean(warning)}", err=True)
     if call.wants_json:
         wrong = [{"member": each.member, "name": each.name, "why": each.why} for each in failed]
         click.echo(

@@ -12,6 +12,7 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import (
     find_where,
     other_folder,
+    with_lineage,
     with_store,
     without_signature,
 )
@@ -26,6 +27,7 @@ from etcdpilot.console.invocation import (
 @click.command(name="list")
 @shared(FILE, OUTPUT)
 @with_store
+@with_lineage
 @without_signature
 def list_(call: Invocation, url: str | None) -> None:
     """List the cluster's backups from old to new, incomplete ones, and the recorded periods.
@@ -44,6 +46,7 @@ def list_(call: Invocation, url: str | None) -> None:
     folder = None if url else other_folder(where)
     others = asyncio.run(backups(open_store(str(folder)), where.cluster)).backups if folder else ()
     chains = asyncio.run(chains_in(where.store, where.cluster, where.chosen.state).all())
+    chains = [each for each in chains if each.is_selected(stored.attribution)]
     if call.wants_json:
         document = views.backups_document(stored) | views.others_document(others, folder)
         click.echo(documents.dump(document | periods_document(chains)))

@@ -9,7 +9,7 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import find_where, with_store, without_signature
+from etcdpilot.console.backup_stores import find_where, with_lineage, with_store, without_signature
 from etcdpilot.console.invocation import (
     FILE,
     OUTPUT,
@@ -23,6 +23,7 @@ from etcdpilot.libs.snapshot.values import RetentionPolicy
 @click.command()
 @shared(FILE, OUTPUT)
 @with_store
+@with_lineage
 @without_signature
 @KEEP
 @click.option("--yes", is_flag=True, help="Confirm the deletion. Without it, they are only listed.")
@@ -30,7 +31,7 @@ def prune(call: Invocation, url: str | None, **keep: int) -> None:
     """Delete old backups. Without --yes, only list them.
 
     The cluster file's `keep` applies to backups that a schedule has taken. The --keep options apply
-    to all backups.
+    to all backups of this cluster.
     """
     from etcdpilot.workflows.backups import prune_store
 

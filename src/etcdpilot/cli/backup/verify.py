@@ -18,6 +18,7 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.libs.snapshot.values import Expected, Fault, FaultKind, Manifest, Verdict
 from etcdpilot.model.errors import SpecError
 
+NO_DAMAGE = (FaultKind.WRONG_CLUSTER, FaultKind.KEYS_DIFFER)  # the cluster may be at fault
 NOT_READ = (FaultKind.NOT_A_SNAPSHOT, FaultKind.NO_KEY, FaultKind.NOT_AUTHENTIC)
 
 
@@ -61,12 +62,20 @@ async def verify_all(
     incomplete: list[tuple[str, Verdict]] = []
     if not names:
         from etcdpilot.backups.checking import backups
+        from etcdpilot.backups.lineage import timeline_of
 
         stored = await backups(finder.where.store, finder.where.cluster)
+        own = {x.manifest_name for x in stored.manifests if stored.attribution.selects_backup(x)}
+        if not own:
+            stored.attribution.require_one(
+                (), map(timeline_of, stored.manifests), finder.where.store.url
+            )
         names = tuple(manifest.name for manifest in stored.backups)
         truncated = Fault(FaultKind.TRUNCATED, "its snapshot is missing or incomplete")
-        incomplete += [(name, Verdict((truncated,))) for name in stored.without_snapshot]
-        names += tuple(manifest.name for manifest, _ in stored.untrusted)
+        incomplete += [
+            (name, Verdict((truncated,))) for name in stored.without_snapshot if name in own
+        ]
+        names += tuple(x.name for x, _ in stored.untrusted if x.manifest_name in own)
         incomplete += [
             (name, Verdict((Fault(FaultKind.UNREADABLE, why),))) for name, why in stored.unreadable
         ]
@@ -75,6 +84,7 @@ async def verify_all(
 
 
 async def verify_one(finder: Finder, name: str, expected: Expected, *, live: bool) -> Verdict:
+    from etcdpilot.backups.catalogue import mark_verdict
     from etcdpilot.backups.checking import judge, judge_against_cluster
     from etcdpilot.backups.unpacking import NoSnapshot
     from etcdpilot.workflows.backups import record_damage, record_verdict
@@ -93,11 +103,17 @@ async def verify_one(finder: Finder, name: str, expected: Expected, *, live: boo
         was_read = error.fault.kind not in NOT_READ
         if error.name and not is_path(name):
             record_damage(finder.where.chosen.state, error.name)
+            if was_read:
+                await mark_verdict(finder.where.store, error.name, is_damaged=True)
         return Verdict((error.fault,), notes=(advice,) if advice else (), was_read=was_read)
     if snapshot.manifest is not None and not is_path(name) and not live:
         where = finder.where
         record_verdict(where.chosen.state, where.store, snapshot.manifest, sound=verdict.sound)
-    return await with_v2_keys(verdict, finder, name, snapshot.manifest)
+    verdict = await with_v2_keys(verdict, finder, name, snapshot.manifest)
+    if snapshot.manifest is not None and not is_path(name) and verdict.was_read:
+        is_damaged = any(each.kind not in NO_DAMAGE for each in verdict.faults)
+        await mark_verdict(finder.where.store, snapshot.manifest.name, is_damaged=is_damaged)
+    return verdict
 
 
 async def with_v2_keys(

@@ -24,7 +24,6 @@ from etcdpilot.features.keys.reading import (
     each_of,
     keys_in_etcd,
 )
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.answers import Header, WatchEvent
@@ -51,6 +50,14 @@ class PastState:
         if await is_only_recorded(self.where, revision):
             return replace(self, moment=PastMoment(revision=revision))
         return None
+
+    async def limit_to_cluster(self, client: CoreClient, key: bytes) -> None:
+        """Make `latest` and moments mean those of the cluster that answers."""
+        from etcdpilot.backups.lineage import request_running_cluster
+
+        if self.moment is not None or self.backup == "latest":
+            header = (await client.kv.range(key or b"\0", count_only=True)).header
+            request_running_cluster(finder_of(self.where).keyring().state, header.cluster_id)
 
     @asynccontextmanager
     async def database(self) -> AsyncIterator[BoltFile]:
@@ -120,6 +127,7 @@ async def with_recorded(
     where: KeyCluster, client: CoreClient, key: bytes, live: tuple[WatchEvent, ...]
 ) -> list[WatchEvent | CompactedGap]:
     """Add the changes that etcd has compacted, and mark the gaps between the recorded periods."""
+    from etcdpilot.backups.lineage import Lineage
     from etcdpilot.backups.stream.history import recorded_history
     from etcdpilot.observing.key_history import oldest_revision
 
@@ -127,7 +135,8 @@ async def with_recorded(
         return list(live)
     try:
         chains = chains_of(finder_of(where))
-        own = as_hex((await client.kv.range(key, count_only=True)).header.cluster_id)
+        header = (await client.kv.range(key, count_only=True)).header
+        own = Lineage.of(chains.store.keyring.state).timeline(header.cluster_id)
         chain = next((each for each in await chains.all() if each.cluster_id == own), None)
         oldest = await oldest_revision(client) if chain else 1
         if chain is None or oldest <= 1:

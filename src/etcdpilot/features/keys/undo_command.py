@@ -130,6 +130,7 @@ async def carry_out(
 
     counter = views.Counter(as_json)
     async with past.where.client() as client:
+        await past.limit_to_cluster(client, prefix)
         async with keys_then(past, KeySelection(prefix, True, revision)) as earlier:
             plan = await plan_undo(client, prefix, earlier.kvs, **options)
         if not as_json or not (dry_run or past.where.yes):

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.checking import snapshot_named
+from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
 from etcdpilot.backups.stream.moments import locate
 from etcdpilot.backups.stream.rebuilding import rebuilt
 from etcdpilot.features.operator.conditions import timestamp
@@ -42,9 +43,12 @@ async def of_backup(
     request: OperatorRequest, cluster: SelectedCluster
 ) -> AsyncIterator[RequestedSnapshot]:
     store = store_of(cluster.wanted, cluster.state)
-    async with snapshot_named(request.backup, store, cluster.wanted.name) as found:
+    of_another = request.has("--of-another-cluster")
+    async with AsyncExitStack() as stack:
+        stack.callback(REQUESTED.reset, REQUESTED.set(ANOTHER_CLUSTER if of_another else ""))
+        opening = snapshot_named(request.backup, store, cluster.wanted.name)
+        found = await stack.enter_async_context(opening)
         assert found.manifest is not None
-        of_another = request.has("--of-another-cluster")
         terms = terms_for(cluster.state, found.manifest, of_another=of_another)
         yield RequestedSnapshot(
             SnapshotFile(found.path, found.name, terms, found.is_temporary),

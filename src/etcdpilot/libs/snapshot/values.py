@@ -138,6 +138,7 @@ class Manifest:
     v2: V2Copy | None = None  # if the cluster served the v2 API
     encryption: Encryption | None = None
     signature: Signature | None = None
+    lineage: str = ""  # the same before and after restores; earlier releases name none
 
     @property
     def stored_size(self) -> int:
@@ -205,6 +206,7 @@ class Manifest:
             "sha256": self.sha256,
             "proved_at": self.proved_at and self.proved_at.astimezone(UTC).isoformat(),
             "scheduled": self.scheduled,
+            **({"lineage": self.lineage} if self.lineage else {}),
             **({"v2": self.v2.to_json()} if self.v2 else {}),
             **({"signature": {"key": signed.key, "value": signed.value}} if signed else {}),
         }
@@ -259,6 +261,7 @@ class Manifest:
             # earlier releases do not say it; their `keep` applied to every backup
             scheduled=bool(fields.pop("scheduled", True)),
             v2=V2Copy.from_json(fields.pop("v2")) if "v2" in fields else None,
+            lineage=_text(fields.pop("lineage", "")),
             more={name: value for name, value in fields.items() if (name, value) not in UNUSED},
         )
 

@@ -46,4 +46,10 @@ STORE_CODES: dict[str, Explanation] = {
         "Another machine refuses these backups, because it cannot tell them from forged ones.",
         "Add the line that the finding prints.",
     ),
+    "BAK-010": Explanation(
+        "The store has backups of another cluster with this name",
+        "The store has nothing of this cluster, or the state that tells which backups are its own is missing.",
+        "The newest backup or recording may have the keys of another cluster.",
+        Command("backup list") + " shows the lineages. Name a backup, or add --lineage ID.",
+    ),
 }

@@ -74,6 +74,7 @@ class Generation:
     # Digests of the parts of the state at the end of the change. Empty until then.
     parts: dict[str, str] = field(default_factory=dict)
     file: AppliedFile | None = None
+    lineage_suffix: str = ""  # for a machine that has lost the state
 
     def includes(self, other: Generation) -> bool:
         """Whether it is `other`, or descends from it. Ancestors that are forgotten count."""

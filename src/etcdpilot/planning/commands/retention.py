@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import pairwise
 
 from etcdpilot.libs.snapshot.values import Manifest, RetentionPolicy
 
@@ -57,15 +58,11 @@ def kept(
     )
 
 
-def expendable(
-    manifests: Iterable[Manifest], policy: RetentionPolicy, now: datetime, *, every: bool = False
-) -> tuple[Manifest, ...]:
-    """The backups to delete, the oldest first."""
-    found = tuple(manifests)
-    staying = {entry.manifest.name for entry in kept(found, policy, now, every=every)}
-    return tuple(
-        sorted((each for each in found if each.name not in staying), key=lambda each: each.taken_at)
-    )
+def displacing(oldest_first: Sequence[Manifest], staying: Iterable[Kept]) -> list[Manifest]:
+    """Return the backups that stay, and directly follow one that does not."""
+    names = {each.manifest.name for each in staying}
+    pairs = pairwise(oldest_first)
+    return [newer for older, newer in pairs if newer.name in names and older.name not in names]
 
 
 def _rules(policy: RetentionPolicy) -> tuple[tuple[str, int, Period], ...]:

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import Manifest
 
 DAYS, SHOWN = 30, 100
+FOREIGN = "The store also has backups of another cluster with this name. They are not shown."
 HEAD = ("Taken", "Revision", "Keys", "Size", "State", "Actions")
 
 
@@ -65,6 +66,7 @@ async def backups_page(visit: Visit) -> Page:
             [
                 [error_view(error, cluster), old] if error else None,
                 [notice("warn", each) for each in cluster.backup_warnings],
+                notice("warn", FOREIGN) if stored.foreign else None,
                 list_view(visit, tuple(reversed(stored.backups))),
             ]
         )
@@ -97,12 +99,13 @@ def cells(cluster: WatchedCluster, backup: Manifest, *, changes: bool) -> list[C
     page = link_to(cluster, "backup", name=name)
     restore = plan_address(cluster, DashboardAction("restore", backup=name))
     tested = f", restored in a test on {backup.proved_at:%Y-%m-%d}" if backup.proved_at else ""
+    is_damaged = cluster.backups is not None and backup.name in cluster.backups.damaged
     return [
         tag("a", when(backup.taken_at), href=page),
         whole(backup.revision),
         whole(backup.keys),
         size(backup.size),
-        label("good", f"verified{tested}"),
+        label("bad", "damaged") if is_damaged else label("good", f"verified{tested}"),
         actions(
             button("Compare with now", page, spoken=f"Compare with now: {about}"),
             button("Restore…", restore, "danger", spoken=f"Restore {about}: show the plan")
@@ -141,10 +144,13 @@ async def recorded_periods(visit: Visit) -> list[Period] | EtcdpilotError | None
     cluster = visit.cluster
 
     async def find_out() -> list[Period]:
+        from etcdpilot.backups.checking import backups
         from etcdpilot.backups.stream.periods import periods_of
         from etcdpilot.workflows.recorded_changes import chains_in
 
-        return periods_of(await chains_in(cluster.store(), cluster.name, cluster.root).all())
+        chains = await chains_in(cluster.store(), cluster.name, cluster.root).all()
+        stored = cluster.backups or await backups(cluster.store(), cluster.name)
+        return periods_of([each for each in chains if each.is_selected(stored.attribution)])
 
     if cluster.root is None:
         return None
