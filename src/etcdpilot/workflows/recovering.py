@@ -328,7 +328,7 @@ def accepted_loss(
     }
     lost = tuple(losses(chosen, logs, () if named else gathering.old.voters))
     noted, revision = gathering.state.read(RECORDING), chosen.source.revision
-    is_recorded = noted.cluster_id == gathering.old.id and noted.revision > revision
+    is_recorded = noted.cluster_id.startswith(gathering.old.id) and noted.revision > revision
     if is_recorded and not named:
         lost += (
             f"The data of {chosen.name} ends at revision {revision}, but changes up to revision {noted.revision} "
