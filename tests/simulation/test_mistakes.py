@@ -21,6 +21,14 @@ def test_a_misspelled_option_of_etcd_stops_changes_but_not_a_look(begin):
     assert [user.type(each).code for each in ("plan", "apply", "restart")] == [2, 2, 2]
 
 
+def test_an_empty_list_of_recipients_is_reported_by_a_plan_and_by_a_backup(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["backup"] = {"encrypt-to": None}
+    for command in ("plan", "backup save"):
+        assert "backups are not encrypted" in " ".join(user.type(command).text.split())
+
+
 def test_the_journal_names_the_command_of_each_step(begin):
     user = begin()
     user.type("restart --member etcd-1")

@@ -459,6 +459,8 @@ async def take_backup(
     if member and member not in endpoints:
         raise SpecError(f"There is no member {member}.", remedy=f"Members: {', '.join(endpoints)}.")
     saved = await save(context, place, member, scheduled=scheduled)
+    of_keys = (str(each) for each in context.warnings if each.path == "backup.encrypt-to")
+    saved = replace(saved, warnings=(*saved.warnings, *of_keys))
     if root is not None:
         note_verified(root, saved.manifest, saved.where)
         if scheduled:
