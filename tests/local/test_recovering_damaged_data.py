@@ -6,6 +6,8 @@ from __future__ import annotations
 import os
 import shlex
 import shutil
+import subprocess
+import sys
 import tarfile
 from pathlib import Path
 
@@ -94,7 +96,7 @@ def test_a_damaged_record_is_given_up_only_with_the_flag(
     advice = next(line for line in refused.splitlines() if "--accept-data-loss" in line)
     said = cluster.run(*shlex.split(advice)[1:], "--yes").out
     assert "lacks writes" in " ".join(said.partition("is restored")[2].split())
-    assert recovered(cluster) == KEYS - 1
+    assert recovered(cluster) == KEYS - 1 and "and verified" not in said
 
 
 def test_the_log_of_a_member_that_is_left_out_as_damaged_counts_too(cluster: Restoring) -> None:
@@ -176,6 +178,33 @@ def test_the_only_member_gets_all_keys_back_although_the_recovery_is_killed(
     (kept,) = cluster.state.glob("members/etcd-0/data.aside*/member/snap/db")
     assert kept.read_bytes() == damaged
     assert not (cluster.state / "recovery").exists()
+
+
+WITH_DROPPED_KEY = """
+import runpy
+from etcdpilot.libs.salvage.history import RecordHistory
+items = RecordHistory.items
+RecordHistory.items = lambda self: (each for each in items(self) if b"/app/001" not in each[1])
+runpy.run_module("etcdpilot", run_name="__main__")
+"""
+
+
+def test_a_recovery_is_refused_if_its_salvage_drops_a_key(cluster: Restoring) -> None:
+    up(cluster, NEWEST, 1)
+    write_keys(cluster, range(3))
+    power_cut(cluster, 2)
+    (member_of(cluster) / "snap/db").unlink()
+    command = [sys.executable, "-c", WITH_DROPPED_KEY, "recover", "data", "--yes"]
+    ended = subprocess.run(
+        command,
+        cwd=cluster.path,
+        env=cluster.environment,
+        capture_output=True,
+        text=True,
+        timeout=90,
+    )
+    assert ended.returncode == 3 and "--accept-data-loss" in ended.stderr, ended.stderr
+    assert "'/app/001'" in ended.stdout and "has every write" not in ended.stdout
 
 
 def test_damaged_members_do_not_count_as_a_majority_that_has_its_data(cluster: Restoring) -> None:

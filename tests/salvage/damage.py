@@ -149,6 +149,13 @@ class DamagedCopy:
         self.may_hide_in_value |= self.spoil(self.database, offset, SECTOR)
         self.is_state_before_complete = False
 
+    def any_sector(self) -> None:
+        """Spoil the beginning of a page with keys. In a tiny database, that is the root."""
+        page = self.chance.choice([self.layout.root, *(each[0] for each in self.layout.leaves)])
+        offset = page * PAGE + self.chance.randrange(4) * SECTOR
+        self.may_hide_in_value |= self.spoil(self.database, offset, SECTOR)
+        self.is_state_before_complete = False
+
     def stretch(self) -> None:
         """Up to 64 pages in a row, wherever they are."""
         first = self.chance.choice([0, *self.chance.choices(range(self.layout.size // PAGE), k=4)])
@@ -234,6 +241,14 @@ OF_PAGES: list[Damage] = [
     *(COPY.one_meta, COPY.both_metas, COPY.root, COPY.branch, COPY.table, COPY.old_leaf),
     *(COPY.new_leaves, COPY.new_leaves, COPY.last_leaves, COPY.overflow, COPY.sector),
     *(COPY.stretch, COPY.lost_write),
+]
+OF_TINY_PAGES: list[Damage] = [
+    COPY.nothing,
+    COPY.one_meta,
+    COPY.both_metas,
+    COPY.root,
+    COPY.any_sector,
+    COPY.stretch,
 ]
 OF_FILES: list[Damage] = [COPY.cut, COPY.cut, COPY.no_database]
 OF_LOGS: list[Damage] = [

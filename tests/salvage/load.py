@@ -15,7 +15,9 @@ Fields = dict[str, Any]
 
 
 class Load:
-    def __init__(self, session: Session, seed: int) -> None:
+    def __init__(self, session: Session, seed: int, *, is_tiny: bool = False) -> None:
+        """A tiny load writes short values to few keys."""
+        self.is_tiny, self.compacted = is_tiny, -1
         self.session, self.chance = session, random.Random(seed)
         self.leases: list[int] = []  # also revoked ones
         self.has_auth = False
@@ -120,9 +122,13 @@ class Load:
         return WRITER if self.has_auth and self.chance.random() < 0.25 else "root"
 
     def key(self) -> bytes:
-        return self.chance.choice(FOLDERS) + b"%03d" % self.chance.randrange(KEYS_PER_FOLDER)
+        return self.chance.choice(FOLDERS) + b"%03d" % self.chance.randrange(
+            4 if self.is_tiny else KEYS_PER_FOLDER
+        )
 
     def value(self) -> bytes:
+        if self.is_tiny:
+            return self.chance.randbytes(self.chance.randrange(6))
         size = self.chance.choices([0, 8, 200, 1500, 9000, 60000], [2, 30, 50, 14, 3.5, 0.5])[0]
         return self.chance.randbytes(size + self.chance.randrange(size + 1))
 

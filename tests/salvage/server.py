@@ -105,7 +105,9 @@ class Session:
 
     def content(self) -> Content:
         has_auth = self.log_in("root")
-        everything, hashed = self.call("Range", **EVERY_KEY), self.call("HashKV")
+        everything = self.call("Range", **EVERY_KEY)
+        # Without a revision, etcd answers with the hash of a compaction at 0, if there was one.
+        hashed = self.attempt("HashKV", revision=everything.header.revision) or self.call("HashKV")
         leases = [each.id for each in self.call("LeaseLeases").leases]
         users, roles = self.call("UserList").users, self.call("RoleList").roles
         return Content(

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.local.raw_etcd import Binaries
-from tests.salvage.load import Load
+from tests.local.raw_etcd import Binaries, RawMember
 from tests.salvage.server import Content, Session, Stored, running
+from tests.salvage.unusual import UnusualLoad
 
 # whole: the WAL begins with the first entry. purged: its first file is gone, as in every cluster
 # after some time. plain: the same without authentication.
 KINDS = ("whole", "purged", "plain")
+# These have fewer than 20 keys, often so few that they lie in the root page. empty: the base and
+# the database never had a key. restored: the WAL begins after a restore.
+TINY_KINDS = ("empty", "tiny", "restored")
 FILLER = 1_400_000
 
 
@@ -61,19 +65,21 @@ class Source:
         session.call("Compact", revision=revision, physical=True)
         return revision
 
+    def copy_database(self, member: RawMember, session: Session, copy: Path) -> None:
+        session.save(self.snapshot)  # which commits
+        member.pause()
+        shutil.copyfile(self.data / "member/snap/db", copy)
+        member.go_on()
+
 
 def build(binaries: Binaries, kind: str, folder: Path, seed: int = 1) -> Source:
     source = Source(binaries, kind, folder)
+    if kind in TINY_KINDS:
+        fill_tiny(source, random.Random(f"{binaries} {kind} {seed}"))
+        return source
     database = source.data / "member" / "snap" / "db"
     with running(binaries, folder) as (member, session):
-        load = Load(session, seed)
-
-        def copy_database(copy: Path) -> None:
-            session.save(source.snapshot)  # which commits
-            member.pause()
-            shutil.copyfile(database, copy)
-            member.go_on()
-
+        load = UnusualLoad(session, seed)
         load.run(300)
         if kind != "plain":
             load.enable_auth()
@@ -84,18 +90,18 @@ def build(binaries: Binaries, kind: str, folder: Path, seed: int = 1) -> Source:
         load.run(200, admin=kind != "plain")
         session.save(source.base)
         load.run(300, admin=kind != "plain")
-        source.compact(session, 50)
+        load.compacted = source.compact(session, 50)
         load.run(300, admin=kind != "plain")
-        source.compacted = source.compact(session, 100)
+        load.compacted = source.compacted = source.compact(session, 100)
         load.run(250, admin=kind == "whole")
-        copy_database(source.older_database)
+        source.copy_database(member, session, source.older_database)
         load.run(250, admin=kind == "whole")
         session.call("Put", key=b"/last", value=b"in the database")
         source.in_database = session.content()
-        copy_database(folder / "db")
+        source.copy_database(member, session, folder / "db")
         load.run(100, admin=True)
         if kind != "plain":
-            source.compact(session, 30)
+            load.compacted = source.compact(session, 30)
         load.run(50, admin=True)
         source.record(session)
         source.in_the_end = session.content()
@@ -104,6 +110,38 @@ def build(binaries: Binaries, kind: str, folder: Path, seed: int = 1) -> Source:
         min((source.data / "member" / "wal").glob("*.wal")).unlink()
     assert source.keys_at(source.in_the_end.revision) == source.in_the_end.keys
     return source
+
+
+def fill_tiny(source: Source, chance: random.Random) -> None:
+    folder, first = source.folder, None
+    if source.kind == "restored":
+        first = folder / "first.db"
+        with running(source.binaries, folder / "first") as (_, session):
+            UnusualLoad(session, chance.getrandbits(32), is_tiny=True).run(chance.randrange(8))
+            source.record(session)
+            session.save(first)
+        shutil.rmtree(folder / "first")
+    with running(source.binaries, folder, first) as (member, session):
+        load = UnusualLoad(session, chance.getrandbits(32), is_tiny=True)
+
+        def write(counts: list[int]) -> None:
+            load.run(chance.choice(counts), admin=True)
+            revision = source.record(session)
+            if revision > max(load.compacted, 1) + 1 and chance.random() < 0.2:
+                load.compacted = source.compact(session, 1)
+
+        counts = [0] if source.kind == "empty" else [0, 1, 3, 6, 20]
+        write(counts)
+        session.save(source.base)
+        write(counts)
+        source.copy_database(member, session, source.older_database)
+        write(counts)
+        source.compacted, source.in_database = load.compacted, session.content()
+        source.copy_database(member, session, folder / "db")
+        write([0, 2, 10, 60])
+        source.in_the_end = session.content()
+    (folder / "db").replace(source.data / "member/snap/db")
+    assert source.keys_at(source.in_the_end.revision) == source.in_the_end.keys
 
 
 def begin_next_wal_file(source: Source, session: Session) -> None:

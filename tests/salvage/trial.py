@@ -3,6 +3,7 @@ what the original etcd has served."""
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import json
 import random
@@ -14,9 +15,9 @@ from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.model.errors import SpecError
 from etcdpilot.workflows.salvaging import SalvageOrder, salvage_to_file
 from tests.local.raw_etcd import Binaries
-from tests.salvage.damage import OF_FILES, OF_LOGS, OF_PAGES, Damage, DamagedCopy
+from tests.salvage.damage import OF_FILES, OF_LOGS, OF_PAGES, OF_TINY_PAGES, Damage, DamagedCopy
 from tests.salvage.server import Content, Stored, running
-from tests.salvage.sources import KINDS, Source
+from tests.salvage.sources import KINDS, TINY_KINDS, Source
 
 
 @dataclass(frozen=True)
@@ -40,21 +41,24 @@ class TrialResult:
     damaged_values: int = 0  # of certain keys, where the format cannot show it
 
 
-def draw(seed: int) -> Trial:
+def draw(seed: int, *, is_tiny: bool = False) -> Trial:
     chance = random.Random(seed)
+    pages = OF_TINY_PAGES if is_tiny else OF_PAGES
     form = chance.choices(["directory", "database", "snapshot"], [8, 1, 1])[0]
-    shapes = [[OF_PAGES], [OF_PAGES, OF_PAGES], [OF_FILES[:2]], [OF_PAGES, OF_FILES[:2]]]
+    shapes = [[pages], [pages, pages], [OF_FILES[:2]], [pages, OF_FILES[:2]]]
     if form == "directory":
         shapes = [
             *shapes,
-            [OF_PAGES],
+            [pages],
             [OF_FILES],
             [OF_LOGS],
             [OF_LOGS],
-            [OF_PAGES, OF_LOGS],
+            [pages, OF_LOGS],
             [OF_FILES, OF_LOGS],
         ]
     damage = tuple(chance.choice(each) for each in chance.choice(shapes))
+    if is_tiny:
+        return Trial(seed, chance.choice(TINY_KINDS), form, damage, chance.random() < 0.5)
     return Trial(seed, chance.choice(KINDS), form, damage, chance.random() < 0.2)
 
 
@@ -65,6 +69,7 @@ def run(trial: Trial, source: Source, folder: Path) -> TrialResult:
         damage(copy)
     before = fingerprint(copy.path)
     base = source.base if trial.has_base else None
+    has_origin = trial.kind in ("whole", "empty", "tiny") or trial.has_base
     try:
         saved = salvage_to_file(
             SalvageOrder(copy.path, folder / "out.db", base, keys=folder / "keys")
@@ -73,12 +78,16 @@ def run(trial: Trial, source: Source, folder: Path) -> TrialResult:
         is_gone = (
             not copy.database.exists() or copy.database.stat().st_size < copy.layout.size // 20
         )
-        assert is_gone and not copy.is_wal_intact and not base, error
+        if trial.kind in TINY_KINDS:  # one page can be all that it had
+            assert not (base or (has_origin and copy.is_wal_intact)), error
+        else:
+            assert is_gone and not copy.is_wal_intact and not base, error
         return TrialResult(None)
     assert fingerprint(copy.path) == before, "the input was changed"
     result, served = saved.result, served_by_etcd(source.binaries, saved.out, folder / "restored")
+    assert not result.discrepancies or copy.may_hide_in_value, result.discrepancies
     listed = {
-        x["key"].encode(): x["state"]
+        x["key"].encode() if "key" in x else base64.b64decode(x["key_base64"]): x["state"]
         for x in map(json.loads, (folder / "keys").read_text().splitlines())
     }
     assert listed.keys() == served.keys.keys() and served.revision == result.revision
@@ -110,7 +119,6 @@ def run(trial: Trial, source: Source, folder: Path) -> TrialResult:
     if result.is_complete and not copy.looks_like_earlier_crash:
         require_equal(served, truth, copy)
 
-    has_origin = trial.kind == "whole" or trial.has_base
     must = copy.is_wal_intact and (has_origin or copy.is_state_before_complete)
     if must:
         require_equal(served, truth, copy)
@@ -118,7 +126,9 @@ def run(trial: Trial, source: Source, folder: Path) -> TrialResult:
             "all is there, but it does not say so"
         )
     right = sum(essence(served.keys.get(key)) == essence(each) for key, each in keys.items())
-    return TrialResult(result, must, right / len(keys), len(set(hidden) & set(certain)))
+    return TrialResult(
+        result, must, right / len(keys) if keys else 1, len(set(hidden) & set(certain))
+    )
 
 
 def served_by_etcd(binaries: Binaries, snapshot: Path, folder: Path) -> Content:

@@ -207,6 +207,8 @@ async def with_wal_applied(directory: BackupInput, out: Path) -> BackupInput:
     except Unsalvageable as why:
         raise damaged_directory(name, within(directory.path, str(why))) from None
     damage = "; ".join(damage_in(directory.path, result))
+    if result.discrepancies:
+        raise damaged_directory(name, f"a snapshot made from it {result.discrepancies[0]}")
     if not result.is_complete:
         raise damaged_directory(name, damage or "its WAL cannot be applied completely")
     applied = plural(result.replayed, "entry", "entries")

@@ -94,7 +94,9 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
             f"The revision was raised to {restore.first_revision}, so that clients that watch keys notice the restore. "
             "Restart those that do not notice it."
         )
-    lines = ["", f"{wanted.name} is restored and verified."]
+    has_loss = restore is not None and restore.source.accepted_loss
+    outcome = "restored, with the loss that you accepted" if has_loss else "restored and verified"
+    lines = ["", f"{wanted.name} is {outcome}."]
     if restore is not None:
         lines += [f"! {clean(each)}" for each in restore.source.accepted_loss]
     if restore is not None and restore.kept:

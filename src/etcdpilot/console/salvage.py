@@ -49,7 +49,7 @@ def next_step(saved: SalvagedFile) -> Remedy:
 
 
 def damage_lines(result: Salvage) -> Iterator[str]:
-    if result.is_sound:
+    if result.is_sound and not result.discrepancies:
         yield marked(True, "No damage was found.")
     for each in result.damage:
         effect = " Nothing is lost by that." if each.is_repaired else ""
@@ -67,12 +67,14 @@ def result_lines(result: Salvage) -> Iterator[str]:
         missing = f"; {result.unapplied:,} could not be read" if result.unapplied else ""
         yield f"WAL       {plural(result.replayed, 'newer entry', 'newer entries')} applied{unmarked}{missing}"
     yield f"Keys      {result.certain:,} certain, {result.doubtful:,} doubtful"
-    lost = [lost_text(each) for each in result.lost[:SHOWN_RANGES]] or ["no revision"]
+    lost = [lost_text(each) for each in result.lost[:SHOWN_RANGES]]
+    if result.discrepancies:
+        lost.append("an unknown number of changes: see below")
     if more := result.lost[SHOWN_RANGES:]:
         lost.append(
             f"{plural(len(more), 'more range')} after revision {more[0].first - 1}; -o json lists all"
         )
-    for place, text in enumerate(lost):
+    for place, text in enumerate(lost or ["no revision"]):
         yield wrapped(" " * 10 if place else "Lost      ", text)
 
 
@@ -137,6 +139,7 @@ def salvage_document(result: Salvage) -> dict[str, Any]:
             {"kind": x.kind.value, "file": x.file, "what": x.text, "repaired": x.is_repaired}
             for x in result.damage
         ],
+        "matches_inputs": not result.discrepancies,
         "notes": list(notes_of(result)),
     }
 

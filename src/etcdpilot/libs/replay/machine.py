@@ -25,6 +25,8 @@ from etcdpilot.libs.replay.keys import (
     range_of,
 )
 from etcdpilot.libs.replay.members import MemberTables
+from etcdpilot.libs.snapshot.events import record_name
+from etcdpilot.libs.snapshot.mvcc import FINISHED, META, NEVER, SCHEDULED
 from etcdpilot.libs.wal.entries import RaftEntry
 
 LEASES, ALARMS = b"lease", b"alarm"
@@ -58,6 +60,7 @@ class UnsureTables:
     all_leases: bool = False
     names: set[bytes] = field(default_factory=set)  # of users and roles
     auth: bool = False
+    compaction: bool = False  # the last one may still lie ahead
 
 
 def request_in(entry: RaftEntry) -> tuple[str, Parsed, Parsed]:
@@ -122,8 +125,7 @@ class StateMachine:
     def _change_tables(self, kind: str, request: Parsed, header: Parsed) -> None:
         match kind:
             case "compaction":
-                if self.compacted < request.revision <= self._view.revision:
-                    self.compacted = self.compacted if self._has(CORRUPT) else request.revision
+                self._compact(request.revision)
             case "lease_grant":
                 self._grant(request)
             case "lease_checkpoint":
@@ -134,6 +136,21 @@ class StateMachine:
                 self._change_auth(kind, request, header)
             case _:
                 self._change_cluster(kind, request)
+
+    @property
+    def _first_revision(self) -> int:
+        """Return the lowest one that a request may read. It is -1 until the first compaction, which
+        can be one at revision 0."""
+        return self.compacted or (0 if SCHEDULED in self.buckets.get(META, ()) else NEVER)
+
+    def _compact(self, revision: int) -> None:
+        if self._has(CORRUPT) or not self._first_revision <= revision <= self._view.revision:
+            return
+        self.unsure.compaction = False
+        if revision > self._first_revision:
+            self.compacted = revision
+            meta = self.buckets.setdefault(META, {})
+            meta[SCHEDULED] = meta[FINISHED] = record_name(revision, 0)
 
     def _change_cluster(self, kind: str, request: Parsed) -> None:
         match kind:
@@ -240,8 +257,10 @@ class StateMachine:
             return self._has_lease(request.lease, change.outcome) and change.finds_key(request)
         if name != "range" or not request.revision:
             return True
-        if self.compacted <= request.revision <= self._view.revision:
+        if self._first_revision <= request.revision <= self._view.revision:
             return True
+        if self.unsure.compaction and NEVER <= request.revision <= self._view.revision:
+            change.outcome.is_guess = True
         # Before 3.7, only the member that answers the client looks at reads.
         change.outcome.is_guess |= len(self.members) != 1 and self.members.line < (3, 7)
         return False

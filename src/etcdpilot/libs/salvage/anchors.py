@@ -131,7 +131,7 @@ class GapFiller:
                 }
                 for mark in marks & self._entries.keys():
                     self._entries[mark].append(entry.number)
-            elif kind in ("lease_grant", "lease_revoke", "alarm", *AUTH_CHANGES):
+            elif kind in ("lease_grant", "lease_revoke", "alarm", "compaction", *AUTH_CHANGES):
                 self._changes.append(
                     TableChange(entry.number, kind, request, header.auth_revision, header.user)
                 )
@@ -233,6 +233,8 @@ class GapFiller:
         tables[ALARMS] = {}
         unsure, auth = unsure_tables(self._state), AuthTables(tables)
         later = [each for each in self._changes if each.entry > anchor.entry]
+        compactions = {each.request.revision for each in later if each.kind == "compaction"}
+        unsure.compaction = self._state.scheduled in compactions
         self._leases_at(anchor, later, tables.setdefault(LEASES, {}), unsure)
         if changes := [each for each in later if each.kind in AUTH_CHANGES]:
             header = request_in(next(self._wal.between(anchor.entry - 1, anchor.entry)))[2]

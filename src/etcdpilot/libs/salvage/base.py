@@ -45,7 +45,7 @@ class BaseSnapshot:
         own = [x for x in islice(history.between((0, 0), end), COMPARED) if not x.doubt]
         file = DamagedFile(path)
         stack.callback(file.close)
-        self.file, self.state = file.descriptor, read_base(path, file, history)
+        self.state = read_base(path, file, history)
         self.is_of_wal = (
             wal is not None and verdict.same_cluster is not False and self._fits(history, wal)
         )
@@ -63,8 +63,7 @@ class BaseSnapshot:
         it has the same records."""
         results = []
         for row in own:
-            theirs = next(history.between(row.position, (row.main, row.sub + 1)))
-            if theirs.file == self.file:
+            if theirs := history.of_base(row.position):
                 results.append(history.content(theirs) == history.content(row))
             elif row.main > self.state.scheduled:
                 results.append(False)

@@ -1,13 +1,12 @@
 """Every record that was found or replayed, by revision and by key.
 
-Only where a record lies is kept, in a temporary SQLite file: a million keys would not fit into the
-memory of a small machine. The values stay in the files that they come from.
+Only where a record lies is kept, in a temporary SQLite file. The values stay in the files that they
+come from.
 """
 
 from __future__ import annotations
 
 import os
-import sqlite3
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
@@ -16,15 +15,16 @@ from typing import NamedTuple
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.replay.keys import Doubt, KeyRange
+from etcdpilot.libs.salvage.scratch import scratch_database
 from etcdpilot.libs.snapshot.events import record_name, record_value
 
 Position = tuple[int, int]  # a revision, and the place of a change in it
 END: Position = (1 << 62, 0)  # after every record
-CACHE_KIB = 24_000
 
 
 class RecordRow(NamedTuple):
-    """A deletion has the version 0. `file` is an open descriptor."""
+    """A deletion has the version 0. `file` is an open descriptor. It does not tell where a record
+    comes from: those of a small database are copied to the spool."""
 
     main: int
     sub: int
@@ -50,6 +50,8 @@ class RecordRow(NamedTuple):
 RawRow = tuple[int, int, bytes, int, int, int, int, int, int, int]
 COLUMNS = ", ".join(RecordRow._fields)
 VALUES = f"INTO records ({COLUMNS}) VALUES ({', '.join('?' * len(RecordRow._fields))})"
+SCHEMA = f"""CREATE TABLE records ({COLUMNS}, is_extra DEFAULT 0, is_of_base DEFAULT 0,
+    PRIMARY KEY (main, sub)) WITHOUT ROWID"""
 WITHIN = "(main, sub) >= (?, ?) AND (main, sub) < (?, ?)"
 
 
@@ -59,15 +61,7 @@ class RecordHistory:
         self._spool = stack.enter_context(tempfile.TemporaryFile(dir=folder, buffering=0))  # noqa: SIM115
         self.spool, self._spooled = self._spool.fileno(), 0
         self._replaced: list[RecordRow] = []
-        with tempfile.NamedTemporaryFile(dir=folder) as named:
-            self._db = sqlite3.connect(named.name, isolation_level=None)
-            stack.callback(self._db.close)
-            self._db.executescript(
-                f"""PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA locking_mode = EXCLUSIVE;
-                PRAGMA cache_size = -{CACHE_KIB};
-                CREATE TABLE records ({COLUMNS}, is_extra DEFAULT 0, PRIMARY KEY (main, sub)) WITHOUT ROWID;
-                BEGIN"""
-            )
+        self._db = scratch_database(folder, stack, SCHEMA)
 
     def add(self, rows: Iterable[RawRow]) -> None:
         """A record that is already there stays."""
@@ -168,12 +162,18 @@ class RecordHistory:
         replaced = ", ".join(f"{name} = excluded.{name}" for name in RecordRow._fields[2:])
         marks = "?, " * len(RecordRow._fields)
         self._db.executemany(
-            f"INSERT INTO records VALUES ({marks} 1) ON CONFLICT (main, sub) DO UPDATE SET {replaced}",
+            f"INSERT INTO records VALUES ({marks} 1, 1) "
+            f"ON CONFLICT (main, sub) DO UPDATE SET {replaced}, is_of_base = 1",
             rows,
         )
 
-    def drop_others(self, file: int) -> None:
-        self._db.execute("DELETE FROM records WHERE file != ?", (file,))
+    def of_base(self, position: Position) -> RecordRow | None:
+        query = f"SELECT {COLUMNS} FROM records WHERE main = ? AND sub = ? AND is_of_base"
+        row = self._db.execute(query, position).fetchone()
+        return RecordRow._make(row) if row else None
+
+    def keep_only_base(self) -> None:
+        self._db.execute("DELETE FROM records WHERE NOT is_of_base")
 
     def doubt_extra(self, gaps: Iterable[tuple[Position, Position]]) -> None:
         """Keep the extra records of a base only in these ranges, as doubtful ones."""

@@ -9,16 +9,19 @@ from __future__ import annotations
 
 import os
 import sqlite3
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 
 from etcdpilot.libs.replay.keys import Doubt
 from etcdpilot.libs.replay.machine import UnknownRequest
 from etcdpilot.libs.replay.members import MEMBERS, REMOVED
 from etcdpilot.libs.salvage.anchors import GapFiller
+from etcdpilot.libs.salvage.audit import Audit
 from etcdpilot.libs.salvage.base import BaseSnapshot
 from etcdpilot.libs.salvage.checking import CheckedReplay, Mismatch
 from etcdpilot.libs.salvage.completing import finished_tables, restore_leases
@@ -40,6 +43,7 @@ from etcdpilot.libs.wal.entries import WalEntries
 KeyListener = Callable[[bytes, bool], None]  # a key, and whether it is certain
 # A WAL up to this size is replayed from its origin in any case, because that checks every value.
 SHORT_WAL_ENTRIES, SHORT_WAL_BYTES = 20_000, 16 << 20
+NAMED_DISCREPANCIES = 5
 
 
 def salvage(
@@ -64,7 +68,11 @@ def salvage(
                 work = SalvageWork(places, RecordHistory(out.parent, stack), stack)
                 work.read(base)
                 if work.repair(is_hurried=is_hurried):
-                    return work.finish(out, uncommitted, on_key)
+                    report = work.finish(out, uncommitted)
+                    report = work.audited(report, out, base, uncommitted)
+                    if on_key:
+                        work.list_keys(on_key)
+                    return report
         raise AssertionError("a repair that is not hurried is final")
     except sqlite3.OperationalError as error:
         raise OSError(f"a temporary file could not be written: {error}") from error
@@ -131,7 +139,7 @@ class SalvageWork:
         is_above = all(each.first[0] > state.scheduled for each in state.gaps)
         return state.has_root and is_above and not (state.damaged_tables or self._is_damage_hidden)
 
-    def finish(self, out: Path, uncommitted: bool, on_key: KeyListener | None) -> Salvage:
+    def finish(self, out: Path, uncommitted: bool) -> Salvage:
         state, history, wal = self._state, self._history, self._wal
         is_repaired = state.is_whole and not state.guesses.count and not self._is_damage_hidden
         of_base = self._base.state.tables if self._base else {}
@@ -141,7 +149,7 @@ class SalvageWork:
         if not history.last and not state.has_root:
             raise Unsalvageable(self._nothing_found())
         is_repaired &= ending.has_caught_up
-        certain, doubtful = self._count(on_key)
+        counts = Counter(is_certain for _, is_certain in self._keys())
         tables, notes = finished_tables(history, state, of_base)
         write_snapshot(
             out,
@@ -169,8 +177,8 @@ class SalvageWork:
             else 0,
             unapplied=ending.unapplied,
             guessed=state.guesses.count,
-            certain=certain,
-            doubtful=doubtful,
+            certain=counts[True],
+            doubtful=counts[False],
             lost=lost_revisions(state.gaps, ending.finished, ending.open_from),
             damage=(*damage, *self._wal_damage(ending)),
             notes=(*self._notes, *ending.notes, *notes),
@@ -180,6 +188,36 @@ class SalvageWork:
             is_consistent=ending.is_consistent and not self._is_damage_hidden,
             are_values_checked=self._are_values_checked,
         )
+
+    def audited(self, report: Salvage, out: Path, base: Path | None, uncommitted: bool) -> Salvage:
+        """Take back every assurance of the report if the written file fails its audit."""
+        wal, database = self._wal, self._path if self._remains else None
+        last = 0 if wal is None else wal.last if uncommitted else min(wal.last, wal.committed)
+        audit = Audit(out, report, wal, self._stack)
+        discrepancies = tuple(
+            islice(audit.discrepancies(database, base, last), NAMED_DISCREPANCIES)
+        )
+        if not discrepancies:
+            return report
+        self._is_damage_hidden = True
+        note = (
+            f"The result does not match the data that it was made from: it {'; it '.join(discrepancies)}. "
+            "More may be missing. Keep the original data."
+        )
+        return replace(
+            report,
+            discrepancies=discrepancies,
+            certain=0,
+            doubtful=report.certain + report.doubtful,
+            damage=tuple(replace(each, is_repaired=False) for each in report.damage),
+            notes=(note, *report.notes),
+            is_consistent=False,
+            are_values_checked=False,
+        )
+
+    def list_keys(self, on_key: KeyListener) -> None:
+        for key, is_certain in self._keys():
+            on_key(key, is_certain)
 
     def _prefer_received(self) -> None:
         """When etcd starts, it replaces its database with a newer one that the leader has sent.
@@ -265,7 +303,7 @@ class SalvageWork:
             raise Unsalvageable(
                 "the base is from another cluster than the WAL, or from before a restore"
             )
-        self._history.drop_others(base.file)
+        self._history.keep_only_base()
         self._state, self._start = (
             replace(base.state, is_newest=False),
             base.state.index,
@@ -363,16 +401,13 @@ class SalvageWork:
         if wants_later and self._history.last > state.revision:
             state.gaps, state.is_open = gaps, True
 
-    def _count(self, on_key: KeyListener | None) -> tuple[int, int]:
+    def _keys(self) -> Iterator[tuple[bytes, bool]]:
+        """Yield each live key, and whether it is certain."""
         state = self._state
         certainty = Certainty(state.gaps, state.finished, state.guesses)
-        counts = [0, 0]
         for key, position, own in self._history.live():
             is_doubtful = self._is_damage_hidden or certainty.doubt(key, position, own) == Doubt.ALL
-            counts[is_doubtful] += 1
-            if on_key:
-                on_key(key, not is_doubtful)
-        return counts[0], counts[1]
+            yield key, not is_doubtful
 
     def _wal_damage(self, ending: WalEnding) -> Iterator[DataDamage]:
         folder, wal = self._places.wal, self._wal
