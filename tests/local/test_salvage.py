@@ -127,10 +127,9 @@ def test_doubtful_keys_are_listed_and_the_exit_code_says_so(purged: Source, fold
     assert found["keys"] == {"certain": 0, "doubtful": len(listed)} and len(listed) > 100
     assert [each["last"] for each in found["lost"]] == [None] and not found["values_checked"]
     assert [each["kind"] for each in found["damage"]] == ["key-pages"]
+    named = next(each["key"] for each in listed if each["key"].startswith("/a/"))
     said = folder.run("recover", "data", "input", "--out", "b.db", code=1).out
-    assert (
-        listed[0]["key"] in said and "Damage inside a value" in said and "b.db.keys.jsonl" in said
-    )
+    assert named in said and "Damage inside a value" in said and "b.db.keys.jsonl" in said
 
 
 def test_a_wal_elsewhere_is_applied_and_one_of_another_cluster_is_refused(

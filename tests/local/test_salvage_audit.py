@@ -74,6 +74,19 @@ def test_a_small_origin_and_a_read_at_revision_minus_one_keep_their_keys(
     assert saved.result.is_complete and saved.result.revision == 5
 
 
+def test_a_key_whose_lease_ends_after_a_compaction_is_not_missed(tmp_path: Path) -> None:
+    source = Source(NEWEST, "tiny", tmp_path)
+    with running(NEWEST, tmp_path) as (member, session):
+        session.call("LeaseGrant", id=7, ttl=9000)
+        session.call("Put", key=b"/leased")
+        session.call("Put", key=b"/leased", lease=7)
+        source.copy_database(member, session, source.older_database)
+        session.call("Compact", revision=3, physical=True)
+        session.call("LeaseRevoke", id=7)
+    source.older_database.replace(source.data / "member/snap/db")
+    assert salvaged(source, tmp_path, "database", is_compacted=True).result.is_complete
+
+
 def drop_the_old_key(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RecordHistory, "index", lambda self: self.remove(self.newest(b"/old", 2)))
 

@@ -103,6 +103,19 @@ def test_members_before_3_7_disagree_about_a_write_with_a_compacted_read(
     assert facts(applied(machine(version), txn=txn)) == (0, is_guess)
 
 
+@pytest.mark.parametrize(
+    ("doubt", "revision"), [("revisions", 6), ("compaction", 2), ("compaction", -1)]
+)
+def test_a_read_is_a_guess_if_the_bounds_of_the_history_are_unknown(
+    doubt: str, revision: int
+) -> None:
+    state = machine(members=1)
+    txn = {"success": [{"range": {"key": b"a", "revision": revision}}, PUT]}
+    assert facts(applied(state, txn=txn)) == (0, False)
+    setattr(state.unsure, doubt, True)
+    assert facts(applied(state, txn=txn)) == (0, True)
+
+
 def test_a_denied_revocation_does_not_show_that_a_lease_is_gone() -> None:
     state = with_auth(machine())
     state.unsure.leases.add(7)

@@ -61,6 +61,7 @@ class UnsureTables:
     names: set[bytes] = field(default_factory=set)  # of users and roles
     auth: bool = False
     compaction: bool = False  # the last one may still lie ahead
+    revisions: bool = False  # they may have had other numbers in etcd
 
 
 def request_in(entry: RaftEntry) -> tuple[str, Parsed, Parsed]:
@@ -257,6 +258,7 @@ class StateMachine:
             return self._has_lease(request.lease, change.outcome) and change.finds_key(request)
         if name != "range" or not request.revision:
             return True
+        change.outcome.is_guess |= self.unsure.revisions
         if self._first_revision <= request.revision <= self._view.revision:
             return True
         if self.unsure.compaction and NEVER <= request.revision <= self._view.revision:

@@ -25,7 +25,7 @@ from etcdpilot.libs.snapshot.records import is_tombstone, revision_of
 from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.libs.wal.entries import WalEntries
 
-Record = tuple[bytes, bytes]  # name, content
+NamedRecord = tuple[bytes, bytes]  # name, content
 WRITTEN, BASE, DATABASE = "the result", "the base", "the database"
 
 
@@ -103,7 +103,9 @@ class Audit:
         return index == end or (index < end and wal is not None and wal.has_all(index, end))
 
 
-def side_by_side(sources: dict[str, Iterator[Record]]) -> Iterator[tuple[bytes, dict[str, bytes]]]:
+def side_by_side(
+    sources: dict[str, Iterator[NamedRecord]],
+) -> Iterator[tuple[bytes, dict[str, bytes]]]:
     """Yield the name of each record in order, with its content in each source that has it."""
 
     def labelled(source: str) -> Iterator[tuple[bytes, str, bytes]]:
@@ -113,7 +115,7 @@ def side_by_side(sources: dict[str, Iterator[Record]]) -> Iterator[tuple[bytes, 
         yield name, {source: content for _, source, content in copies}
 
 
-def readable_records(database: Path, index: int) -> Iterator[Record]:
+def readable_records(database: Path, index: int) -> Iterator[NamedRecord]:
     """Yield the records in the intact leaves of the state with this raft index, or a newer one."""
     with closing(DamagedFile(database)) as file:
         metas = sorted(filter(None, file.metas), key=lambda each: -each.transaction)

@@ -58,6 +58,7 @@ class CheckedReplay:
 
     def apply(self, entry: RaftEntry) -> None:
         """Raises Mismatch and UnknownRequest."""
+        self.machine.unsure.revisions = self.is_shifted
         outcome = self.machine.apply(entry)
         if outcome is None or (outcome.is_exact and not outcome.changes):
             return

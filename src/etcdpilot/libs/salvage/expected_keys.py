@@ -42,12 +42,12 @@ SCHEMA = """
 class ExpectedKeys:
     def __init__(self, file: BoltFile, folder: Path, stack: ExitStack) -> None:
         self._db = scratch_database(folder, stack, SCHEMA)
-        pairs = (parse_record(content) for _, content in records(file))
-        rows = (
-            (x.key, hash(x.value), x.version, x.create_revision, x.mod_revision, x.lease)
-            for x in pairs
-        )
-        self._db.executemany("REPLACE INTO written VALUES (?, ?, ?, ?, ?, ?)", rows)
+        for _, content in records(file):
+            pair = parse_record(content)
+            numbers = (pair.version, pair.create_revision, pair.mod_revision, pair.lease)
+            row = (pair.key, hash(pair.value), *numbers)
+            self._db.execute("REPLACE INTO written VALUES (?, ?, ?, ?, ?, ?)", row)
+            self._note_lease(pair)
         self._db.execute("DELETE FROM written WHERE version = 0")
         self.written: int = self._db.execute("SELECT count(*) FROM written").fetchone()[0]
         self._tables = {x.name: dict(file.items(x)) for x in file.buckets() if x.name != KEYS}
