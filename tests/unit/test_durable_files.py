@@ -52,7 +52,6 @@ KNOWN_CALLS = {
     "state/store.py": 3,
     "workflows/destroy.py": 1,
     "workflows/salvaging.py": 2,
-    "workflows/survivors.py": 1,
     "workflows/timers/scheduling.py": 3,
 }
 

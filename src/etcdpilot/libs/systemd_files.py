@@ -18,11 +18,12 @@ QUOTED = "|".join(rf"{quote}(?:[^{quote}\\]|{LINE_BREAK}|\\.)*+{quote}" for quot
 WORD = re.compile(rf"{LINE_BREAK}|(?P<word>(?:{QUOTED}|\\[^\r\n]|[^{SPACE}\\])++)")
 ESCAPE = r"""\\(?:[abfnrtv\\"']|x[0-9a-fA-F]{2}|[0-3][0-7]{2}|u[0-9a-fA-F]{4})"""
 WORD_PART = re.compile(rf"(?P<space>{LINE_BREAK}|\\s)|(?P<escape>{ESCAPE})|\\.|[^\\\"']+|.")
-QUOTED_VALUE = re.compile(r"""("(?:[^"\\]|\\.)*+"|'[^']*+')[ \t]*+""", re.DOTALL)
+QUOTED_VALUE = re.compile(r"""(?:"((?:[^"\\]|\\.)*+)"?|'([^']*+)'?)[ \t]*+""", re.DOTALL)
+VALUE = rf"(?:{QUOTED_VALUE.pattern})*(?:[^\n\\]|\\.?)*+"
 # This matches each line of an environment file. Quotes and backslashes continue a value.
 LINE_OF_VARIABLES = re.compile(
     r"^[ \t]*+(?:(?P<written>(?:export[ \t]+)?(?P<name>\w++))[ \t]*+=[ \t]*+"
-    rf"(?P<value>(?:{QUOTED_VALUE.pattern})*(?:[^\n\\]|\\.?)*+)|[^\n]*+)",
+    rf"(?P<value>{VALUE})|[^#;=\n][^=\n]*+=[ \t]*+{VALUE}|[^\n]*+)",
     re.MULTILINE | re.DOTALL,
 )
 
@@ -69,8 +70,7 @@ def variable_value(written: str) -> str:
     value = ""
     at = 0
     while quoted := QUOTED_VALUE.match(written, at):
-        inner = quoted[1][1:-1]
-        value += inner if written[at] == "'" else re.sub(r'\\(?:\n|(["\\`$]))', r"\1", inner)
+        value += quoted[2] or re.sub(r'\\(?:\n|(["\\`$]))', r"\1", quoted[1] or "")
         at = quoted.end()
     return value + re.sub(r"\\(?:[\r\n]|(.)|\Z)|(?<![ \t])[ \t\r]++\Z", r"\1", written[at:])
 

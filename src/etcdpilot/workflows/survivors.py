@@ -30,6 +30,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.writing import writing
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.wal_extent import log_end
+from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.salvage.places import find_places
@@ -190,7 +191,7 @@ class SurvivorCollector:
                 continue
             place = self.place_of(name)
             if self.offer(replace(survivor, source=replace(survivor.source, path=str(place)))):
-                trial.replace(place)
+                rename_durably(trial, place)
 
     async def backup(self) -> BackupInput | None:
         """The newest one since the last restore: the raft indexes of older ones mean nothing."""
