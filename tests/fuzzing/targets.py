@@ -23,7 +23,7 @@ from etcdpilot.libs import pem
 from etcdpilot.libs.gotemplate import Limits, Template, TemplateError, string_map, strings
 from etcdpilot.libs.kubernetes import read_stored, without_secrets
 from etcdpilot.libs.salvage.results import Unsalvageable
-from etcdpilot.libs.systemd_files import Service, file_variables
+from etcdpilot.libs.systemd_files import ServiceUnit, file_variables
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.observing.etcd_units import unit_options
 from tests.fuzzing import data_files
@@ -131,7 +131,7 @@ TARGETS = {
     "units on hosts": Target(
         partial(lint_samples, ".service"),
         lambda data: unit_options(
-            Service([data.decode()]), file_variables(data.decode()), lambda _: data.decode()
+            ServiceUnit([data.decode()]), file_variables(data.decode()), lambda _: data.decode()
         ),
         (ValueError,),
         weight=3,

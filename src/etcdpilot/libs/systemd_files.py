@@ -91,7 +91,7 @@ def without_continued_comments(text: str) -> str:
     return lines.sub(r"\1", text)
 
 
-class Service:
+class ServiceUnit:
     """Holds the section [Service] of a unit and its drop-ins, whose `texts` are in this order.
     Specifiers that do not follow from `name` and `host` stay as they are written."""
 

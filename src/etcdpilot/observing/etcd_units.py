@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from fnmatch import fnmatchcase
 
-from etcdpilot.libs.systemd_files import Service, file_variables, without_continued_comments
+from etcdpilot.libs.systemd_files import ServiceUnit, file_variables, without_continued_comments
 from etcdpilot.rendering.running import configured_options, environment_options, flag_options
 
 # Returns the text of a file on the machine of the unit, or raises FileNotFoundError.
@@ -16,7 +16,7 @@ Read = Callable[[str], str]
 LIBRARY_FOLDERS = ("/usr/lib/systemd", "/usr/lib64/systemd", "/usr/lib/*-linux-*/systemd")
 
 
-def unit_options(unit: Service, environment: Mapping[str, str], read: Read) -> dict[str, str]:
+def unit_options(unit: ServiceUnit, environment: Mapping[str, str], read: Read) -> dict[str, str]:
     """Return the options in force. etcd reads nothing else if it has a configuration file."""
     arguments = tuple(unit.command(environment)[1:])
     options = environment_options(environment) | flag_options(arguments)
@@ -28,7 +28,7 @@ def unit_options(unit: Service, environment: Mapping[str, str], read: Read) -> d
 
 
 def unit_environment(
-    unit: Service, read: Read, names_in: Callable[[str], Iterable[str]] | None = None
+    unit: ServiceUnit, read: Read, names_in: Callable[[str], Iterable[str]] | None = None
 ) -> dict[str, str]:
     """Return its variables. `names_in` lists a directory; without it, a pattern is a ValueError."""
 

@@ -18,7 +18,7 @@ from etcdpilot.model.state.installed import POD_LOG, InstalledMember, LogSource,
 from etcdpilot.observing.rancher_flags import with_flags
 
 if TYPE_CHECKING:
-    from etcdpilot.libs.systemd_files import Service
+    from etcdpilot.libs.systemd_files import ServiceUnit
     from etcdpilot.model.spec.certificates import CertificateFacts
 
 STARTS_ETCD = re.compile(r'/etcd([-.]?v?\d[^/" ]*)?(["\s]|$)')
@@ -84,7 +84,7 @@ def hidden(machine: MachineAccess, where: str, manager: Manager, log: LogSource)
 # systemd
 
 
-def units_of(machine: MachineAccess) -> dict[str, Service]:
+def units_of(machine: MachineAccess) -> dict[str, ServiceUnit]:
     """By name, the services that mention one of the programs, each with its drop-ins."""
     files: dict[str, str] = {}
     drop_ins: dict[str, dict[str, str]] = {}
@@ -100,13 +100,13 @@ def units_of(machine: MachineAccess) -> dict[str, Service]:
         with suppress(OSError):
             texts = [text_of(machine, each) for each in parts]
             if any(map(MENTIONS.search, texts)):
-                from etcdpilot.libs.systemd_files import Service
+                from etcdpilot.libs.systemd_files import ServiceUnit
 
-                units[name] = Service(texts, name, host_name(machine))
+                units[name] = ServiceUnit(texts, name, host_name(machine))
     return units
 
 
-def of_unit(machine: MachineAccess, name: str, unit: Service) -> Iterator[InstalledMember]:
+def of_unit(machine: MachineAccess, name: str, unit: ServiceUnit) -> Iterator[InstalledMember]:
     """If it starts etcd, whatever it is called."""
     from etcdpilot.observing.etcd_units import unit_environment, unit_options
 
@@ -148,7 +148,9 @@ def names_its_data(options: Mapping[str, str], command: str) -> bool:
     return data not in ("", "true") and "%" not in data and not IN_CONTAINER.match(command)
 
 
-def service_of(units: Mapping[str, Service], program: str, role: str) -> tuple[str, dict[str, str]]:
+def service_of(
+    units: Mapping[str, ServiceUnit], program: str, role: str
+) -> tuple[str, dict[str, str]]:
     """The unit that runs `PROGRAM ROLE`, without its ending, and its options. Empty if there is
     none."""
     for name, unit in units.items():
@@ -256,7 +258,7 @@ def usual_options(name: str, data: str, pki: str, client: str, peer: str) -> dic
 
 
 def of_rancher(
-    machine: MachineAccess, units: Mapping[str, Service], kind: type[K3s]
+    machine: MachineAccess, units: Mapping[str, ServiceUnit], kind: type[K3s]
 ) -> Iterator[InstalledMember]:
     """Both write a configuration file for etcd at every start. With SQLite, there is none."""
     usual = f"/var/lib/rancher/{kind().program}"
@@ -302,7 +304,7 @@ def configured_data(machine: MachineAccess, program: str, flags: Mapping[str, st
 # k0s
 
 
-def of_k0s(machine: MachineAccess, units: Mapping[str, Service]) -> Iterator[InstalledMember]:
+def of_k0s(machine: MachineAccess, units: Mapping[str, ServiceUnit]) -> Iterator[InstalledMember]:
     """k0s keeps etcd's flags in no file. They follow from its data directory and from k0s.yaml.
     The peer certificate is issued to the peer address."""
     unit, flags = service_of(units, "k0s", "controller")

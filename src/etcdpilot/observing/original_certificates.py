@@ -9,7 +9,7 @@ from dataclasses import replace
 from etcdpilot.drivers.choosing import driver_of
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.libs.systemd_files import Service
+from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation, Process, ServiceObservation
@@ -90,7 +90,7 @@ async def options_of_service(service: ServiceObservation, driver: Driver) -> Map
             if not service.fragment.endswith(".service"):
                 return manifest_options(read(service.fragment))
             parts = map(read, (service.fragment, *service.drop_ins))
-            unit = Service(parts, service.fragment.rpartition("/")[2])
+            unit = ServiceUnit(parts, service.fragment.rpartition("/")[2])
             return unit_options(unit, unit_environment(unit, read), read)
         except NotFetched as needed:
             texts[str(needed)] = await text_of(str(needed), driver)

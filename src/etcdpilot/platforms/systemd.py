@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.libs.systemd_files import Service, file_variables
+from etcdpilot.libs.systemd_files import ServiceUnit, file_variables
 from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -31,7 +31,9 @@ def options_in_files(member: MemberSpec, host: HostObservation) -> dict[str, str
     """Read the options in the member's unit and environment file."""
     unit_file = host.file(unit_path(member))
     variables = host.file(member.paths.env_file)
-    service = Service([unit_file.text] if unit_file else [], unit_path(member).rpartition("/")[2])
+    service = ServiceUnit(
+        [unit_file.text] if unit_file else [], unit_path(member).rpartition("/")[2]
+    )
     environment = file_variables(variables.text) if variables else {}
     return environment_options(environment) | flag_options(tuple(service.command(environment)))
 

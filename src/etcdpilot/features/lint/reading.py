@@ -10,7 +10,7 @@ from etcdpilot.features.lint.texts import Document
 from etcdpilot.files.reading import as_text, read_bytes
 from etcdpilot.files.writing import write_again
 from etcdpilot.libs.saved_text import saved_like
-from etcdpilot.libs.systemd_files import Service
+from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import LINTED_FILE
 
@@ -45,7 +45,7 @@ def _environment_files(unit: Document) -> Iterator[Path]:
     machine, else next to the unit."""
     if "[Service]" not in unit.text or unit.name.endswith((".md", ".markdown", ".txt")):
         return
-    for name in Service([unit.text], Path(unit.name).name).environment_files:
+    for name in ServiceUnit([unit.text], Path(unit.name).name).environment_files:
         is_installed = str(Path(unit.name).absolute()).startswith(INSTALLED)
         yield Path(name) if is_installed else Path(unit.name).parent / Path(name).name
 
