@@ -146,7 +146,8 @@ class Lab:
         kept = {
             name: value for name, value in os.environ.items() if not name.startswith(_NOT_INHERITED)
         }
-        return {**kept, "HOME": str(self.home), **more}
+        no_watch = {"ETCDPILOT_WATCH_AFTER_CHANGE": "0s"}  # it would add 15 s to every change
+        return {**kept, **no_watch, "HOME": str(self.home), **more}
 
     def controller(
         self,

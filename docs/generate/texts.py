@@ -17,6 +17,7 @@ VARIABLES = {
     "ETCDPILOT_CA_PASSPHRASE": "The passphrase of the CA keys, if they are encrypted.",
     "ETCDPILOT_CA_PASSPHRASE_FILE": "A file that holds the passphrase of the CA keys.",
     "ETCDPILOT_SSH_PASSPHRASE": "The passphrase of the SSH key, if no agent holds it.",
+    "ETCDPILOT_WATCH_AFTER_CHANGE": "The default of `etcd.watch-after-change`, such as `0s` in tests.",
     "ETCDPILOT_SAFE_DIRECTORIES": "Directories in which files of other users are accepted, separated by "
     "colons. See [Security](../guide/security.md).",
     "ETCDPILOT_CLUSTER": (

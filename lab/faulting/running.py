@@ -155,10 +155,25 @@ def _carry_out(
     verdict.require(not gone, f"data was deleted: {gone}")
 
 
+def allow_another_try(file: Path, output: str) -> None:
+    """If a fault has ended a changed member, follow the advice to watch longer."""
+    if "raise etcd.watch-after-change" not in " ".join(output.split()):
+        return
+    text = file.read_text()
+    if line := re.search(r"watch-after-change: (\d+)s", text):
+        file.write_text(text.replace(line[0], f"watch-after-change: {int(line[1]) + 1}s"))
+    else:
+        file.write_text(text.replace("\netcd:\n", "\netcd:\n  watch-after-change: 1s\n"))
+
+
 def finish_change(site: Site, words: Words, found: Run, verdict: Verdict) -> int:
     """After the fault, finish the change or repeat the command. It must succeed."""
     site.expire_locks()
     done = site.run(*words, code=None, timeout=PATIENCE)
+    if "ended after the change" in done.stdout + done.stderr:
+        found.said.append(done.stdout + done.stderr)
+        allow_another_try(site.file, found.said[-1])
+        done = site.run(*words, code=None, timeout=PATIENCE)
     found.said.append(f"$ {' '.join(words)}\n{done.stdout}{done.stderr}[{done.returncode}]")
     verdict.require(
         done.returncode == 0,

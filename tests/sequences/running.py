@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.commands import LabError
-from lab.faulting.running import is_held
+from lab.faulting.running import allow_another_try, is_held
 from lab.load import LoadProcess
 from tests.sequences.places import ROOT, Place, Undo, interrupted_command, run_etcdpilot
 from tests.sequences.sequence import Command, ExpectedState, Fault, Moment, Sequence, Words, changes
@@ -209,6 +209,7 @@ class Runner:
                 else next((each for each in self.suggested(output) if followed[each] < 3), words)
             )
             followed[typed] += 1
+            allow_another_try(self.place.file, output)
             self.place.time_passes()
             code, output = self.type(typed)
             if typed[:2] == ("member", "remove") and code == 0:

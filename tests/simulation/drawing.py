@@ -104,6 +104,9 @@ def draw(seed, *, only_pods=False, second=False):
     if variant.origin != "external":
         actions = with_second_machine(actions, weights, random.Random(f"second {seed}"), second)
     actions = with_sharing(actions, variant, seed, draw_command)
+    fatal = random.Random(f"fatal {seed}")
+    if variant.origin == "built" and fatal.random() < 0.15:
+        actions.insert(0, draw_command("fatal change", fatal))
     return Sequence(variant, tuple(actions), chance.random() < 0.7)
 
 

@@ -39,7 +39,13 @@ def restore_signer(user, document, names):
             document["tls"]["signer"] = {"cert": path.name, "command": ["sign", path.stem]}
 
 
+def watch_longer(user, document, names):
+    seconds = int(document["etcd"].get(names[0], "15s").removesuffix("s"))
+    document["etcd"][names[0]] = f"{seconds + 1}s"
+
+
 EDITS = {
+    r"raise etcd\.(watch-after-change) to try the change again": watch_longer,
     r"Nothing can sign for (\S+)\.\n.*\n +Set tls.signer back": restore_signer,
     r"one after the other. Set paths.data back to (\S+), and run": set_data_path,
     r"Choose another host for (\S+), or leave it out of the cluster file": remove_members,

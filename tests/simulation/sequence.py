@@ -5,7 +5,7 @@ from collections import Counter
 from dataclasses import dataclass, replace
 from functools import partial
 
-from tests.simulation import actions, advice, second_machine
+from tests.simulation import actions, advice, fatal_changes, second_machine
 from tests.simulation.adopting import adopt_broken
 from tests.simulation.commands import CHANGING, LOOKING, WHEN_SHARED
 from tests.simulation.drawing import simpler
@@ -64,6 +64,9 @@ def act(user, action):
         if not user.world.promises.is_destroyed:  # nothing is left that could record it
             there = partial(act, user, replace(action, outdated="", then=""))
             second_machine.act_there(user, action.outdated, there, catches_up=bool(action.then))
+        return
+    if action.name == "fatal change":
+        fatal_changes.try_and_correct(user, action)
         return
     if action.name == "adopt":
         is_adopted = user.site.variant.origin == "adopted"  # a simpler sequence may not be

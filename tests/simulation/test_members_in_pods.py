@@ -54,6 +54,20 @@ def test_the_same_command_finishes_after_a_kill_at_any_request(begin, command):
     assert moment > 1
 
 
+def test_a_start_replaces_an_outdated_pod_that_runs_but_is_not_ready(begin):
+    user = begin(in_pods=True)
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"max-txn-ops": 300}
+    assert user.type("apply", killed_at="configure etcd-0").code == KILLED
+    fault(user, "stop", 1)
+    fault(user, "stop", 2)
+    user.world.pass_time(60)
+    (outdated,) = user.world.processes
+    user.type("up")
+    assert outdated not in user.world.processes
+    assert why_unhealthy(user) == "", "\n".join(user.transcript)
+
+
 def test_scaling_goes_on_if_the_first_new_member_was_added_but_not_started(begin):
     user = begin(in_pods=True)
     user.site.write(user.site.read() | {"members": 5})

@@ -533,7 +533,7 @@ def failed_move(action: str) -> tuple[HostFailed, list[str]]:
         return Host()
 
     context: Any = SimpleNamespace(
-        rollbacks={}, wanted=cluster(), hosts=SimpleNamespace(host=host), clock=SystemClock()
+        wanted=cluster(), hosts=SimpleNamespace(host=host), clock=SystemClock()
     )
     with pytest.raises(HostFailed) as failed:
         asyncio.run(move(MoveData("etcd-1", "/old", "/new", because="it moved"), context))

@@ -15,31 +15,19 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership
-from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.observation import EtcdObservation, HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restoring import Restore
+from etcdpilot.model.state.rollout import ChangedMember, Rollout, settings_digest
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.members import ask, membership, patience_with
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import Journal
-from etcdpilot.state.records import IDENTITY, Identity
+from etcdpilot.state.records import IDENTITY, ROLLOUT, Identity
 
 NOW_SECONDS = 0.05
-
-
-@dataclass(frozen=True, slots=True)
-class RollbackState:
-    """`programs`: the folder of the previous etcd, or empty.
-
-    `closed`: the member has a new address in the member list, or its data was moved. Then it cannot
-    be rolled back.
-    """
-
-    files: tuple[FileToWrite, ...] = ()
-    programs: str = ""
-    closed: bool = False
 
 
 @dataclass
@@ -53,9 +41,13 @@ class StepContext:
     clock: Clock
     connection: ClusterConnection
     recorded: RecordedState
-    rollbacks: dict[str, RollbackState] = field(
-        default_factory=dict
-    )  # by member, of what this run has changed and not proved
+    # By member, for a rollback. They include keys, so they are never recorded.
+    previous_certificates: dict[str, dict[str, FileToWrite]] = field(default_factory=dict)
+    to_start: list[str] = field(default_factory=list)  # by the rest of a rolling plan
+    reconfigured: set[str] = field(default_factory=set)  # by this plan
+    just_started: dict[str, HostObservation] = field(default_factory=dict)
+    watch_seconds: float = 0.0
+    before_step: Membership = field(default_factory=Membership)
     lock: HeldLock | None = None
     releases: dict[str, Version] = field(
         default_factory=dict
@@ -65,6 +57,35 @@ class StepContext:
 
     def driver(self, name: str) -> Driver:
         return driver_of(self.wanted, name, self.hosts)
+
+    @property
+    def rollout(self) -> Rollout:
+        return self.recorded.rollout or Rollout(self.recorded.cluster_id)
+
+    @property
+    def changed(self) -> dict[str, ChangedMember]:
+        return self.rollout.current(self.wanted)
+
+    def changed_member(self, name: str) -> ChangedMember:
+        """Return its record for the present settings, with what it had before any earlier try."""
+        settings = settings_digest(self.wanted, name)
+        return replace(self.rollout.changed.get(name, ChangedMember(settings)), settings=settings)
+
+    def record(self, rollout: Rollout | None) -> None:
+        if rollout != self.recorded.rollout:
+            self.state.write(ROLLOUT, rollout)
+            self.recorded = replace(self.recorded, rollout=rollout)
+
+    def record_member(self, name: str, member: ChangedMember) -> None:
+        rollout = self.rollout
+        if not self.changed:  # another change begins
+            rollout = replace(rollout, watched=(), failure="", suspects={})
+        self.record(replace(rollout, changed=rollout.changed | {name: member}))
+
+    def forget_member(self, name: str) -> None:
+        others = dict(self.rollout.changed)
+        if others.pop(name, None):
+            self.record(replace(self.rollout, changed=others))
 
     async def membership(self) -> Membership:
         """As etcd reports it, or as the last wait has seen it if nothing was changed since."""

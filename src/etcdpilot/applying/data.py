@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
@@ -41,7 +40,6 @@ async def move_aside(step: MoveDataAside, context: StepContext) -> None:
 async def move(step: MoveData, context: StepContext) -> None:
     """Stop the member first, if its data fits on the new disk. A later step starts it again, with
     the new path in its files."""
-    disable_rollback(step.member, context)
     service = context.wanted.machine(step.member).service
     host = await context.hosts.host(step.member)
     await host.require_space(step.before, step.path)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Iterator
+from contextlib import suppress
 from typing import assert_never
 
 from etcdpilot.applying import (
@@ -18,8 +19,13 @@ from etcdpilot.applying import (
     services,
     users,
     versions,
+    watching,
 )
 from etcdpilot.applying.context import StepContext
+from etcdpilot.applying.rollback import disable_rollback
+from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.certificate_steps import (
     AdvanceCaRotation,
@@ -64,6 +70,7 @@ from etcdpilot.model.steps.space_steps import (
     DisarmNoSpace,
     ProveWrite,
 )
+from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import (
     DisableService,
     EnableServices,
@@ -79,6 +86,7 @@ from etcdpilot.model.steps.steps import (
     StopAndDisable,
     StopMembers,
     WriteFiles,
+    changes_running_member,
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
 from etcdpilot.model.steps.user_steps import (
@@ -97,7 +105,58 @@ Work = Awaitable[None] | AsyncIterator[str]
 
 
 class StepExecutor(StepContext):
+    def begin(self, plan: Plan) -> None:
+        """A plan is rolling if it restarts members. Then all members that it starts are watched."""
+        self.planned = plan.steps
+        steps = [each.step for each in plan.steps]
+        if any(Trait.RESTARTS in step.traits or changes_running_member(step) for step in steps):
+            starts = (step for step in steps if Trait.STARTS in step.traits)
+            self.to_start = [name for step in starts for name in step.hosts]
+            self.watch_seconds = watching.watch_seconds(self.wanted)
+
+    def finish(self) -> None:
+        if any(changes_running_member(each.step) for each in self.planned):
+            self.record(None)
+
     async def execute(self, step: Step) -> AsyncIterator[str]:
+        is_watched = self.to_start and Trait.AFTER_FAILURE not in step.traits
+        try:
+            for part in self.watched(step) if is_watched else (self.work(step),):
+                async for on in part:
+                    yield on
+        except (ClusterFailed, HostFailed, StalePlanError):
+            if is_watched:  # the end of a changed member may be the cause
+                async for on in self.roll_back_if_ended():
+                    yield on
+            raise
+
+    async def roll_back_if_ended(self) -> AsyncIterator[str]:
+        if self.to_start:
+            with suppress(HostFailed):
+                async for on in watching.confirm_none_ended(self):
+                    yield on
+
+    def watched(self, step: Step) -> Iterator[AsyncIterator[str]]:
+        """Yield the parts of a step in a rolling change."""
+        self.before_step = next(each.relies_on for each in self.planned if each.step is step)
+        self.just_started.clear()
+        if step is self.planned[0].step:
+            yield watching.take_up(self)
+        stops = step.traits & (Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM)
+        if stops or isinstance(step, UpdateMember):
+            yield watching.before_stopping(self)
+        yield self.work(step)
+        if Trait.STARTS in step.traits:
+            yield watching.after_starting(step, self)
+
+    async def work(self, step: Step) -> AsyncIterator[str]:
+        match step:
+            case MoveData() | UpdateMember():
+                disable_rollback(self, moving=step.member)
+            case UpdateConsumer() | UpdateKubeadm():
+                disable_rollback(self)
+            case RemoveMember():
+                self.forget_member(plain_name(step.member))
         work = self.work_for(step)
         if isinstance(work, AsyncIterator):
             async for on in work:

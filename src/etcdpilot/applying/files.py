@@ -24,10 +24,7 @@ if TYPE_CHECKING:
 async def write(step: WriteFiles, context: StepContext) -> None:
     # In a thread, because issuing RSA certificates can take a second.
     ready = await asyncio.to_thread(materialise, step, context)
-    if (
-        len(ready) == 1 and context.recorded.formed
-    ):  # a member of a running cluster, which is restarted with them
-        await gather_all(*(keep_files(member, files, context) for member, files in ready.items()))
+    await keep_files(step, ready, context)
     for member, files in tuple(ready.items()):
         served = served_files(member, files, context)
         if served and (ports := await working_ports(member, context)):

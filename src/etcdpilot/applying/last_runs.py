@@ -77,6 +77,7 @@ async def record_running(names: tuple[str, ...], context: StepContext) -> None:
 async def record_progress(name: str, context: StepContext) -> None:
     member = context.wanted.machine(name)
     found = await context.driver(name).inspect((member.paths.marker,))
+    context.just_started[name] = found
     kept = found.marker.value.last_run if isinstance(found.marker, Known) else None
     before = kept or dict(context.recorded.last_runs).get(name)
     release = context.releases.get(name) or (before.release if before else None)

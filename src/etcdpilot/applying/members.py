@@ -8,7 +8,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.applying.rollback import disable_rollback
 from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import NotYet, Rejected, Unavailable, UnknownOutcome
@@ -219,7 +218,6 @@ async def remove(step: RemoveMember, context: StepContext) -> AsyncIterator[str]
 
 
 async def update(step: UpdateMember, context: StepContext) -> AsyncIterator[str]:
-    disable_rollback(step.member, context)
     wanted = (int(step.member_id, 16), set(step.peer_urls))
     async for why in change_list(
         lambda there: any((entry.id, set(entry.peer_urls)) == wanted for entry in there),

@@ -1,41 +1,83 @@
-"""Restores the previous files and programs of a member that does not start after a change.
+"""Restores the previous files and binaries of members that fail after a change.
 
-They are kept in memory only. After an interruption, the change stays, and the next run continues
-from there.
+The state records them before they are replaced, so the next command can finish a rollback. Only
+certificates and keys are kept in memory.
 """
 
 from __future__ import annotations
 
 import posixpath
 from collections.abc import AsyncIterator, Iterable
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import replace
 
-from etcdpilot.applying.context import RollbackState, StepContext
-from etcdpilot.applying.last_runs import record_configured_releases, record_next_release
+from etcdpilot.applying.context import StepContext
+from etcdpilot.applying.last_runs import last_run, record_configured_releases, record_next_release
+from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.waits import answers
 from etcdpilot.hosts.gathering import gather_all
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, HostFailed
+from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.files import FileToWrite
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.spec.files import FileToWrite, Text
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, ChangedMember, PreviousFile
+from etcdpilot.model.steps.steps import WriteFiles
+from etcdpilot.observing.members import ask_only
 
 
-async def keep_files(name: str, coming: Iterable[FileToWrite], context: StepContext) -> None:
-    """Remember the files that will be overwritten, except the marker. If one of them cannot be
-    read, the member cannot be rolled back."""
-    marker = context.wanted.machine(name).paths.marker
+async def keep_files(
+    step: WriteFiles, coming: dict[str, list[FileToWrite]], context: StepContext
+) -> None:
+    """Remember the files that will be overwritten on members that start with them. Certificates
+    that several members get at once are a renewal, which is never rolled back."""
+    for name, specs in step.files:
+        texts = {spec.path for spec in specs if isinstance(spec.content, Text)}
+        marker = context.wanted.machine(name).paths.marker
+        files = [file for file in coming.get(name, ()) if file.path != marker]
+        if len(coming) > 1:
+            files = [file for file in files if file.path in texts]
+        if texts - {marker} and context.recorded.formed:
+            context.reconfigured.add(name)
+        if files and name in context.to_start:
+            await keep_files_of(name, files, texts, context)
+
+
+async def keep_files_of(
+    name: str, coming: Iterable[FileToWrite], texts: set[str], context: StepContext
+) -> None:
+    """If one of the files cannot be read, the member cannot be rolled back."""
+    member = await before_change(name, context)
     try:
-        found = await gather_all(
-            *(as_it_is(name, file, context) for file in coming if file.path != marker)
-        )
+        found = await gather_all(*(as_it_is(name, file, context) for file in coming))
     except HostFailed:
-        disable_rollback(name, context)
+        context.record_member(name, replace(member, is_final=True))
         return
-    way = context.rollbacks.get(name, RollbackState())
-    first = {file.path: file for file in (*[each for each in found if each], *way.files)}
-    context.rollbacks[name] = replace(way, files=tuple(first.values()))
+    files = {file.path: file for file in member.files}
+    for file in filter(None, found):
+        if file.path in texts:
+            text = file.data.decode(errors="surrogateescape")
+            files.setdefault(file.path, PreviousFile(file.path, file.mode, file.owner, text))
+        else:
+            context.previous_certificates.setdefault(name, {}).setdefault(file.path, file)
+    context.record_member(name, replace(member, files=tuple(files.values())))
+
+
+async def before_change(name: str, context: StepContext) -> ChangedMember:
+    """Return its record, with the release that it has had. A second change is watched again."""
+    member = context.changed_member(name)
+    if member.process:
+        context.record(replace(context.rollout, watched=()))
+        member = ChangedMember(member.settings) if member.is_final else replace(member, process="")
+    if member.release is not None:
+        return member
+    status = (await ask_only(context.connection, (name,))).status(name)
+    if isinstance(status, Known) and status.value.version:
+        return replace(member, release=Version.parse(status.value.version))
+    run = await last_run(name, context)
+    return replace(member, release=run.release if run else None)
 
 
 async def as_it_is(name: str, coming: FileToWrite, context: StepContext) -> FileToWrite | None:
@@ -55,29 +97,152 @@ async def keep_programs(name: str, context: StepContext) -> None:
     member = context.wanted.machine(name)
     process = (await context.driver(name).inspect()).process
     if process is not None and member.paths.is_in_library(process.executable):
-        way = context.rollbacks.get(name, RollbackState())
-        context.rollbacks[name] = replace(way, programs=posixpath.dirname(process.executable))
+        changed = await before_change(name, context)
+        binaries = changed.binaries or posixpath.dirname(process.executable)
+        context.record_member(name, replace(changed, binaries=binaries))
 
 
-def disable_rollback(name: str, context: StepContext) -> None:
-    context.rollbacks[name] = RollbackState(closed=True)
+def disable_rollback(context: StepContext, moving: str = "") -> None:
+    """From now on, peers or clients rely on the change. `moving` gets a new address or path."""
+    context.previous_certificates.clear()
+    for name, member in context.rollout.changed.items():
+        if member.process:
+            context.record_member(name, replace(member, is_final=True))
+    if moving in context.to_start:
+        if context.changed_member(moving).process:
+            context.record(replace(context.rollout, watched=()))
+        context.record_member(
+            moving, replace(context.changed_member(moving), is_final=True, process="")
+        )
+
+
+async def require_others_running(names: tuple[str, ...], context: StepContext) -> None:
+    """Raise StalePlanError if another voter has ended during this step. It may have had a fatal
+    configuration, and without it, waiting for `names` may be in vain."""
+    for name in sorted(context.wanted.names - set(names)):
+        if context.before_step.state_of(name) is not MemberState.VOTING:
+            continue
+        status = (await ask_only(context.connection, (name,))).status(name)
+        if not isinstance(status, Known) and await is_stopped(name, context):
+            raise StalePlanError(
+                f"{name} has ended during this step.",
+                remedy="Run the same command again. It makes a new plan from the current state.",
+            )
+
+
+async def is_stopped(name: str, context: StepContext) -> bool:
+    try:
+        return not (await context.driver(name).inspect()).runs
+    except HostFailed:
+        return False
+
+
+async def release_is_final(name: str, member: ChangedMember, context: StepContext) -> bool:
+    """Whether the cluster version may be above its previous release, which then cannot start.
+
+    The leader raises it within seconds once all members run the new release. So if no other member
+    holds it back, this one stops before the last look.
+    """
+    from etcdpilot.applying.next_release import cluster_version
+
+    wanted, connection = context.wanted, context.connection
+    if not (member.release and wanted.version and member.release.line < wanted.version.line):
+        return False
+    previous_line = member.release.line
+
+    async def may_have_risen() -> bool:
+        told = await gather_all(
+            *(cluster_version(connection, each.name) for each in wanted.members)
+        )
+        lines = [line for line in told if line]
+        return max(lines) > previous_line if lines else bool(member.process)
+
+    if await may_have_risen():
+        return True
+    if wanted.names - context.changed.keys():
+        return False
+    await context.driver(name).stop()
+    await context.clock.sleep(1.0)
+    if is_final := await may_have_risen():
+        await context.driver(name).start()
+    return is_final
+
+
+async def restore_previous(name: str, context: StepContext) -> str:
+    """Put its previous files and binaries back. Returns why that is impossible, or nothing."""
+    member = context.changed_member(name)
+    files = list(context.previous_certificates.get(name, {}).values())
+    for file in member.files:
+        data = file.text.encode(errors="surrogateescape")
+        files.append(FileToWrite(file.path, file.mode, file.owner, data))
+    if member.is_final or not (files or member.binaries):
+        return "it has no previous configuration that would still work"
+    if await release_is_final(name, member, context):
+        return f"the cluster version may have risen, and then etcd {member.release} cannot start"
+    await context.driver(name).configure(files)
+    if member.binaries:
+        release = Version.parse(member.binaries.rpartition("/etcd-")[2])
+        await record_next_release(name, release, "", context)
+        host = await context.hosts.host(name)
+        await host.point_to(member.binaries, context.wanted.machine(name).paths.bin)
+    await record_configured_releases((name,), context)
+    return ""
+
+
+async def roll_back_all(context: StepContext) -> AsyncIterator[str]:
+    """Roll the changed members back one at a time, failed ones first, and raise ClusterFailed."""
+    outcomes = []
+    while context.changed:
+        name = await most_urgent(context)
+        yield f"a changed member has ended; restoring the previous configuration of {name}"
+        try:
+            outcomes.append(await roll_back_one(name, context))
+        except (ClusterFailed, HostFailed) as error:
+            outcomes.append(f"The rollback of {name} failed: {error.what} {error.why}")
+        context.forget_member(name)
+    remedy = Remedy("If that was not due to the change, run the same command again.")
+    raise ClusterFailed(
+        "The change was stopped, because a member has ended after it.",
+        why="\n".join((context.rollout.failure, *outcomes)),
+        remedy=CORRECT_OR_RETRY if context.rollout.suspects else remedy,
+    )
+
+
+async def most_urgent(context: StepContext) -> str:
+    """Choose a member that is down, else one that has ended before, else the first changed one."""
+    stopped = [name for name in context.changed if await is_stopped(name, context)]
+    ended = [name for name in context.changed if name in context.rollout.suspects]
+    return (*stopped, *ended, *context.changed)[0]
+
+
+async def roll_back_one(name: str, context: StepContext) -> str:
+    """Return a sentence on the outcome. No working member restarts if the quorum needs it."""
+    if obstacle := await restore_previous(name, context):
+        return f"{name} was not rolled back: {obstacle}."
+    now = await context.membership()
+    if now.state_of(name) is MemberState.VOTING:
+        if not context.changed[name].process and name in context.to_start:
+            return f"{name} has its previous files again."
+        if now.quorum.tolerance < 1 and not now.quorum.is_complete:
+            return f"{name} has its previous files again, but the quorum does not allow a restart."
+        async for _ in hand_over_first(name, context):
+            pass
+    await context.driver(name).restart()
+    others = [other for other in context.changed if other != name]
+    async with aclosing(answers((name,), context)) as waiting:
+        async for _ in waiting:
+            if any([await is_stopped(other, context) for other in others]):
+                return f"{name} was rolled back."  # it may need the other for a quorum
+    return f"{name} was rolled back, and answers again."
 
 
 async def roll_back(name: str, failed: ClusterFailed, context: StepContext) -> AsyncIterator[str]:
-    """Restore the previous state. Always raises ClusterFailed, which says so."""
-    way = context.rollbacks.pop(name, RollbackState())
-    if way.closed or not (way.files or way.programs):
+    """Roll back a member that does not start. Always raises ClusterFailed, which says so."""
+    if name not in context.changed or await restore_previous(name, context):
         raise failed
     yield f"{name} does not start with the new configuration; restoring the previous one"
-    driver = context.driver(name)
-    await driver.configure(way.files)
-    if way.programs:
-        release = Version.parse(way.programs.rpartition("/etcd-")[2])
-        await record_next_release(name, release, "", context)
-        host = await context.hosts.host(name)
-        await host.point_to(way.programs, context.wanted.machine(name).paths.bin)
-    await record_configured_releases((name,), context)
-    await driver.restart()
+    await context.driver(name).restart()
+    context.forget_member(name)
     try:
         async for on in answers((name,), context):
             yield on

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.applying.last_runs import record_configured_releases, record_running
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
-from etcdpilot.applying.rollback import roll_back
+from etcdpilot.applying.rollback import require_others_running, roll_back
 from etcdpilot.applying.waits import answers, size_on_host
 from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.gathering import gather_all
-from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.errors import ClusterFailed, StalePlanError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
@@ -38,6 +40,15 @@ async def enable(step: EnableServices, context: StepContext) -> None:
 
 
 async def start(step: StartMembers, context: StepContext) -> AsyncIterator[str]:
+    for name in step.members:
+        if name not in context.reconfigured or name in step.running:
+            continue
+        host = await context.driver(name).inspect()
+        if host.pod.is_ready if host.pod else host.runs:  # then a start would do nothing
+            raise StalePlanError(
+                f"{name} has started by itself, perhaps with its previous configuration.",
+                remedy="Run the same command again. It makes a new plan from the current state.",
+            )
     await record_configured_releases(step.members, context)
     async for on in start_and_wait(step.members, context):
         yield on
@@ -52,7 +63,7 @@ async def start_and_wait(names: tuple[str, ...], context: StepContext) -> AsyncI
     while True:
         await start_all(starting, context)
         try:
-            async for on in answers(names, context):
+            async for on in answers_beside_others(names, context):
                 yield on
             return
         except ClusterFailed:
@@ -60,6 +71,15 @@ async def start_and_wait(names: tuple[str, ...], context: StepContext) -> AsyncI
             starting, earlier = tuple(name for name in earlier if name not in left), left
             if not starting:
                 raise
+
+
+async def answers_beside_others(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:
+    """Wait until they answer. In a rolling change, the end of another member ends the wait."""
+    async with aclosing(answers(names, context)) as waiting:
+        async for on in waiting:
+            yield on
+            if context.to_start:
+                await require_others_running(names, context)
 
 
 async def still_running(names: tuple[str, ...], context: StepContext) -> tuple[str, ...]:
@@ -129,14 +149,14 @@ async def restart(step: RestartMember, context: StepContext) -> AsyncIterator[st
     async for on in hand_over_first(step.member, context):
         yield on
     await record_configured_releases((step.member,), context)
+    expect_end((step.member,), context)
     await context.driver(step.member).restart()
     try:
-        async for on in answers((step.member,), context):
+        async for on in answers_beside_others((step.member,), context):
             yield on
     except ClusterFailed as failed:
         async for on in roll_back(step.member, failed, context):
             yield on
-    context.rollbacks.pop(step.member, None)
     await record_running((step.member,), context)
 
 
@@ -155,8 +175,16 @@ async def stop(step: StopMembers, context: StepContext) -> None:
 
 
 async def stop_all(names: tuple[str, ...], context: StepContext) -> None:
+    expect_end(names, context)
     await stop_leader_last(names, context)
     await record_running(names, context)
+
+
+def expect_end(names: tuple[str, ...], context: StepContext) -> None:
+    """A process that etcdpilot ends says nothing about a change."""
+    for name, member in context.changed.items():
+        if name in names:
+            context.record_member(name, replace(member, process=""))
 
 
 async def stop_leader_last(names: tuple[str, ...], context: StepContext) -> None:

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 async def install(step: InstallBinaries, context: StepContext) -> None:
-    if len(step.members) == 1 and context.recorded.formed:
+    if len(step.members) == 1 and step.members[0] in context.to_start:
         await keep_programs(step.members[0], context)
     await gather_all(*(install_on(name, step.version, context) for name in step.members))
 

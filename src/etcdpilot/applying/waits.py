@@ -4,7 +4,7 @@ reason."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncGenerator, Iterable
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.gathering import gather_all
@@ -33,7 +33,7 @@ KEPT_OUT_STANDS = 15.0  # for a running member, because a peer that rejects it m
 
 async def answers(
     names: tuple[str, ...], context: StepContext, *, refusal_counts: bool = False
-) -> AsyncIterator[str]:
+) -> AsyncGenerator[str]:
     """Wait until all of them answer a linearizable read (a learner: any read), and are in one
     cluster. `refusal_counts`: it is enough that they refuse the login."""
     began, pause = context.clock.monotonic(), FIRST_PAUSE

@@ -75,6 +75,7 @@ def build(resolved: Document) -> ClusterSpec:
         token=resolved["token"],
         tls=decode(TlsSpec, {**resolved["tls"], "issuer": encode(issuer(resolved))}),
         timers=resolved["timers"],
+        watch_seconds=resolved.get("watch_seconds"),
         members=decode(tuple[MemberSpec, ...], resolved["members"]),
         backup=backup(resolved["backup"]),
         upkeep=upkeep(resolved["upkeep"]),

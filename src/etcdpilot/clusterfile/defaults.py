@@ -48,6 +48,7 @@ def fill(file: schema.ClusterFile, folder: str) -> Document:
         "token": file.token or "",
         "tls": tls,
         "timers": etcd.timers or ("loopback" if kind == "local" else "default"),
+        "watch_seconds": etcd.watch_after_change,
         "backup": fill_backup(file.backup, folder) if file.backup else None,
         "upkeep": fill_upkeep(file.upkeep, folder) if file.upkeep else None,
         "adopted": fill_adopted(file.adopted, file.tls, folder) if file.adopted else None,

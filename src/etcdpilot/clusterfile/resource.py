@@ -32,7 +32,7 @@ def keys(plain: str, **sections: Keys) -> Keys:
 ALLOWED = keys(
     "members token",
     member_list=keys("name zone options extra-names"),
-    etcd=keys("version options"),
+    etcd=keys("version options watch-after-change"),
     hosts=keys(
         "kind",
         kubernetes=keys(

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BeforeValidator, Field
+from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
 
 from etcdpilot.clusterfile import fields
 from etcdpilot.clusterfile.auth import AuthSection
@@ -64,6 +64,7 @@ from etcdpilot.clusterfile.sections import hyphened as hyphened
 from etcdpilot.clusterfile.shared_state import StateSection
 from etcdpilot.clusterfile.signers import SignerSection
 from etcdpilot.clusterfile.upkeep import UpkeepSection
+from etcdpilot.model.spec.watch import parse_watch
 
 
 class PathsSection(Section):
@@ -150,6 +151,9 @@ class SourceSection(Section):
     )
 
 
+WatchSeconds = Annotated[float, BeforeValidator(parse_watch), WithJsonSchema({"type": "string"})]
+
+
 class EtcdSection(Section):
     """Release and options of etcd."""
 
@@ -162,6 +166,10 @@ class EtcdSection(Section):
         "default: etcd's own. loopback: short timers for members on one machine (heartbeat 50 ms, election 300 ms). "
         "`kind: local` uses them by default.",
         "default",
+    )
+    watch_after_change: WatchSeconds | None = optional(
+        "How long the first member with a new configuration or release must keep running before the next one gets it. "
+        "Default: $ETCDPILOT_WATCH_AFTER_CHANGE, or 15s; 0s for local members."
     )
 
 

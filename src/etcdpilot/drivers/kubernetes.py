@@ -284,15 +284,17 @@ class KubernetesDriver(Driver):
         """`start` does that."""
 
     async def start(self) -> None:
-        """A pod that has failed is made again: the kubelet would wait up to five minutes."""
+        """A pod that has failed is made again: the kubelet would wait up to five minutes. So is
+        an outdated one that is not ready, even if its container runs between two crashes."""
         found = await self.objects_to_change()
         pod = found.pod
-        if pod and found.is_wanted_up and pod_facts.runs(pod) and not pod_facts.is_ending(pod):
+        is_up = pod and found.is_wanted_up and pod_facts.runs(pod) and not pod_facts.is_ending(pod)
+        if pod and is_up and (pod_facts.is_ready(pod) or not found.is_outdated):
             return
         await self.data.helpers.remove_all()
         found = await self._write_stateful_set(found)
         has_failed = pod_facts.last_ending(pod) or pod_facts.obstacle_of(pod)
-        if pod is not None and not pod_facts.runs(pod) and (found.is_outdated or has_failed):
+        if pod is not None and (found.is_outdated or (has_failed and not pod_facts.runs(pod))):
             await self._delete(pod)
             await self._wait_for_end(pod)
 

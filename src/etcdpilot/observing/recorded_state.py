@@ -37,6 +37,7 @@ from etcdpilot.state.records import (
     OPERATOR,
     OPERATOR_CERTIFICATE,
     PASSWORDS,
+    ROLLOUT,
     SCHEDULES,
     Identity,
     damaged,
@@ -63,6 +64,7 @@ def remember(state: StateFolder, identity: Identity) -> RecordedState:
     from etcdpilot.state.restores import begun
 
     facts = operator(state)
+    rollout = state.read(ROLLOUT)
     return replace(
         remember_identity(identity),
         authorities=tuple(kept for name in state.authorities() if (kept := authority(state, name))),
@@ -85,6 +87,7 @@ def remember(state: StateFolder, identity: Identity) -> RecordedState:
         paused=paused_programs(state),
         all_authorities=all_authorities(state),
         is_between_clusters=begun(state) is not None,
+        rollout=rollout if rollout and rollout.cluster_id == identity.cluster_id else None,
     )
 
 

@@ -25,6 +25,7 @@ from etcdpilot.model.state.locks import Controller
 from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.restoring import Former, Restore
+from etcdpilot.model.state.rollout import Rollout
 from etcdpilot.model.state.rotation import Rotation
 from etcdpilot.state.declaring import Family, Note, PairRecords, Record, file_record
 from etcdpilot.state.places import RecordPlaces
@@ -195,6 +196,8 @@ BACKUP_KEY = file_record("backup-key.txt")  # decrypts them; in the format of `a
 OPERATIONS = Record[tuple[OpenOperation, ...]](
     "operations.json", tuple[OpenOperation, ...], (), if_damaged=damaged_operation, tagged=True
 )
+# A rolling change that is unfinished, or has failed.
+ROLLOUT = Record[Rollout | None]("rollout.json", Rollout, None, if_damaged=None)
 # The last ones that were finished. Earlier releases have also kept unfinished ones here.
 RESTORE = Record[Restore | None](
     "restore.json", Restore, None, if_damaged=damaged_operation, tagged=True

@@ -43,6 +43,7 @@ from etcdpilot.planning.commands.verdict import verdict
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
+from etcdpilot.state.records import ROLLOUT
 from etcdpilot.state.runs import RunRecord, recorded
 from etcdpilot.state.users import keep_root_password
 from etcdpilot.workflows import cluster_file, opening, operations
@@ -68,6 +69,7 @@ if TYPE_CHECKING:
 
 # plans that are made when the cluster keeps changing, for example because members are starting
 ATTEMPTS = 5
+ATTEMPTS_PER_MEMBER = 2  # one with a fatal configuration ends and starts until it is corrected
 SETTLING_SECONDS = 10.0  # for an election, or a busy member, right after the last step
 
 
@@ -313,6 +315,8 @@ async def run_stage(
     remaining = await complete(context, first, dialog, record)
     text = file.text
     if remaining is None and not unfinished(wanted, last):
+        if state.read(ROLLOUT) is not None:
+            state.write(ROLLOUT, None)
         note_machines(context.wanted, state, context.hosts.not_reached)
         text = forget_replaced(file.path, file.text, wanted)
     await generations.finish(replace(after, text=text))
@@ -422,7 +426,8 @@ async def follow_plans(
     """Plan, ask and apply until nothing is left to do; returns the first plan and the last one."""
     first: Plan | None = None
     accepted: Plan | None = None
-    for attempt in range(1, ATTEMPTS + 1):
+    attempts = ATTEMPTS + ATTEMPTS_PER_MEMBER * len(context.wanted.members)
+    for attempt in range(1, attempts + 1):
         plan = await plan_if_allowed(context, change)
         first = first or plan
         if change.expected is not None and accepted is None:
@@ -450,7 +455,7 @@ async def follow_plans(
             if not plan.continues or change.expected is not None:
                 break
         except StalePlanError:
-            if attempt == ATTEMPTS or change.expected is not None:
+            if attempt == attempts or change.expected is not None:
                 raise
     assert first is not None
     close_described(context, change.command, plan)

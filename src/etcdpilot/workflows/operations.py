@@ -84,7 +84,7 @@ async def apply(
     await prepare(context, agreed)  # its work in the background goes on during the imports
     from etcdpilot.applying.engine import carry_out
     from etcdpilot.applying.executor import StepExecutor
-    from etcdpilot.model.plans.events import Done, PlanBecameStale
+    from etcdpilot.model.plans.events import Done, PlanBecameStale, Waiting
     from etcdpilot.workflows.time_limit import TIME_LIMIT
 
     context.state.keep_assumed()
@@ -99,6 +99,7 @@ async def apply(
         recorded,
     )
     executor.lock = context.lock
+    executor.begin(agreed)
 
     def after_step(done: int, steps: int) -> None:
         if require_going_on is not None:
@@ -110,6 +111,9 @@ async def apply(
             async for event in carry_out(agreed, executor, after_step):
                 if isinstance(event, Done):
                     context.done.append(event.step)
+                if isinstance(event, PlanBecameStale):
+                    async for on in executor.roll_back_if_ended():
+                        yield Waiting(event.number, event.step, on)
                 yield event
                 if isinstance(event, PlanBecameStale):
                     raise StalePlanError(
@@ -117,6 +121,7 @@ async def apply(
                         why=f"The plan expected: {event.relied_on}. Now: {event.observed}.",
                         remedy="Run the same command again. It makes a new plan from the current state.",
                     )
+        executor.finish()
     finally:
         context.connection = executor.connection
         if context.lock is not None:

@@ -58,6 +58,7 @@ class Operated:
         """With the lab's image of etcd, and for any number of nodes."""
         resource = yaml.safe_load(EXAMPLE.read_text())
         pods = {"image": "lab.invalid/etcd", "one-per-node": False}
+        resource["spec"]["etcd"]["watch-after-change"] = "0s"
         resource["spec"] = merged(merged(resource["spec"], {"hosts": {"kubernetes": pods}}), spec)
         resource["metadata"]["name"] = self.name
         return resource

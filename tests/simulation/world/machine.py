@@ -12,6 +12,7 @@ from tests.simulation.world.tls import Party
 UNITS = "/etc/systemd/system"
 PANIC = "panic: freepages: failed to get all reachable pages"
 RESTART_SECONDS = 5.0
+FATAL_OPTION = "auth-token-ttl"  # here, etcd ends this many seconds after each start
 
 
 class StartFailed(Exception):
@@ -107,6 +108,14 @@ class Process:
     @property
     def line(self):
         return tuple(map(int, self.version.split(".")[:2]))
+
+    @property
+    def service(self):
+        return next(each for each in self.machine.services.values() if each.process is self)
+
+    @property
+    def ends_at(self):
+        return self.started + float(self.options.get(FATAL_OPTION, "inf"))
 
     def urls(self, option):
         return tuple(self.options.get(option, "").split(","))

@@ -11,6 +11,7 @@ class Promises:
         self.old_data = {}  # by machine, also of lost ones, unless they return after the last look
         self.is_destroyed = False  # the next cluster may be empty
         self.may_stop = False  # the running command has announced an outage
+        self.has_fatal_members = False  # they end so late that no watch can see it
 
     @property
     def cluster_id(self):
@@ -63,5 +64,6 @@ class Promises:
             self.broken.append(f"Two clusters accept writes after: {what}.")
         for leader in before:
             is_lost = leader.data.cluster_id == self.cluster_id and self.cluster_id not in ids_after
-            if is_lost and not self.may_stop and not (stops and len(leader.store.voters) <= 2):
+            is_excused = self.may_stop or self.has_fatal_members
+            if is_lost and not is_excused and not (stops and len(leader.store.voters) <= 2):
                 self.broken.append(f"The quorum is lost after: {what}.")

@@ -60,6 +60,8 @@ class World:
     def pass_time(self, seconds):
         self.seconds += seconds
         self.controller.time_moved()
+        for process in [each for each in self.processes if each.ends_at <= self.now]:
+            self.crash(process)
         if self.start_services():
             self.settle()
         elif self.kubernetes:
@@ -163,11 +165,18 @@ class World:
                 peer.peers.remove(process)
             service.process = None
 
+    def crash(self, process):
+        """A command has given it a fatal option, and so answers for the quorum."""
+        before, service = list(self.leaders), process.service
+        self.end_process(service)
+        service.next_start = self.seconds + RESTART_SECONDS
+        service.restarts += 1
+        self.settle()
+        self.promises.check_change("a changed member has ended", before, self.leaders, stops=True)
+
     def leave(self, process):
         """A removed member exits with 0, so systemd does not start it again."""
-        service = next(
-            each for each in process.machine.services.values() if each.process is process
-        )
+        service = process.service
         self.stop(service)
         service.failure = "the member has been permanently removed from the cluster"
 

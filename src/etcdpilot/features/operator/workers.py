@@ -25,6 +25,7 @@ from typing import NoReturn
 
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.files.permissions import SAFE
+from etcdpilot.model.spec.watch import WATCH_VARIABLE
 
 # A spec must not get at the operator's own credentials, such as AWS_… or ETCDPILOT_PASSWORD.
 NOT_INHERITED = ("AWS_", "AZURE_", "GOOGLE_", "ETCD")
@@ -70,7 +71,7 @@ def inherited(environment: Mapping[str, str]) -> dict[str, str]:
     return {
         name: value
         for name, value in environment.items()
-        if name == SAFE or not name.startswith(NOT_INHERITED)
+        if name in (SAFE, WATCH_VARIABLE) or not name.startswith(NOT_INHERITED)
     }
 
 

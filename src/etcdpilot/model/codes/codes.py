@@ -224,6 +224,12 @@ PROMISES: dict[str, Explanation] = {
         "Do what the refusal says, and run the same command again. If the consumer is no longer used, remove it from "
         "`consumers`.",
     ),
+    "I29": Explanation(
+        "A change that has failed reaches no working member",
+        "A member has ended after it got these settings, and the cluster file still has them.",
+        "The other members would end too, and the cluster would lose its quorum.",
+        "Take the change back, or correct it. To try it again, raise `etcd.watch-after-change`.",
+    ),
 }
 
 # What `etcdpilot pki status`, `pki check`, plans and `dns` report.

@@ -69,6 +69,8 @@ class Abilities:
     retry_seconds: float
     # How long a file that was written may take to reach a member that runs.
     delivery_seconds: float
+    # How long the first member with a change is watched, unless the user says otherwise.
+    watch_seconds: float
 
 
 OF_LOCAL_PROCESSES = Abilities(
@@ -95,6 +97,7 @@ OF_LOCAL_PROCESSES = Abilities(
     start_seconds=60.0,
     retry_seconds=0.0,
     delivery_seconds=0.0,
+    watch_seconds=0.0,
 )
 
 OF_SYSTEMD = Abilities(
@@ -121,6 +124,7 @@ OF_SYSTEMD = Abilities(
     start_seconds=120.0,
     retry_seconds=15.0,  # three starts: systemd restarts a member every five seconds
     delivery_seconds=0.0,
+    watch_seconds=15.0,
 )
 
 # Its binaries are only for restores and backups: the pods run those of their image.
@@ -157,6 +161,7 @@ OF_PODS = Abilities(
     start_seconds=300.0,  # with a new volume, and the download of the image
     retry_seconds=35.0,  # three starts: the kubelet waits 10 s, then 20 s
     delivery_seconds=120.0,  # the kubelet compares the Secrets of a pod once in 60 to 90 s
+    watch_seconds=15.0,
 )
 
 OF_EXTERNAL_CLUSTERS = Abilities(
@@ -183,4 +188,5 @@ OF_EXTERNAL_CLUSTERS = Abilities(
     start_seconds=120.0,
     retry_seconds=15.0,
     delivery_seconds=0.0,
+    watch_seconds=0.0,
 )

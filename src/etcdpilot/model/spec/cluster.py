@@ -401,6 +401,7 @@ class ClusterSpec:
     pods: PodsSpec | None = None  # only of kind `kubernetes`
     state: SharedStateSpec | None = None  # None: it is in the state directory, or in a Secret
     file: FileText | None = field(default=None, compare=False, repr=False)
+    watch_seconds: float | None = None  # `etcd.watch-after-change`; None: the default
 
     def __post_init__(self) -> None:
         if not self.members:

@@ -182,6 +182,11 @@ class HostObservation:
         return self.runs or self.is_starting or self.service.active == "active"
 
     @property
+    def has_just_crashed(self) -> bool:
+        """Whether its supervisor has had to start it again within the last minute."""
+        return self.service.restarts > 0 and self.machine.clock - self.started < 60
+
+    @property
     def is_enabled(self) -> bool:
         """Only means something with the ability `starts_at_boot`."""
         return self.service.enabled

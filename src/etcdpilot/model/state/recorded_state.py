@@ -14,6 +14,7 @@ from etcdpilot.model.state.rotation import Rotation
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
     from etcdpilot.model.state.restoring import Former
+    from etcdpilot.model.state.rollout import Rollout
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +93,7 @@ class RecordedState:
     paused: tuple[str, ...] = ()  # consumers whose automatic failover etcdpilot has paused
     is_between_clusters: bool = False  # a restore has stopped the old one, the new one is not up
     all_authorities: tuple[tuple[str, str], ...] = ()  # name, PEM; also next and retired ones
+    rollout: Rollout | None = None  # a rolling change that is unfinished, or has failed
 
     @property
     def former_ids(self) -> frozenset[str]:

@@ -160,6 +160,7 @@ class StartMembers(OfMembers):
 class RestartMember(OfMember, KeepsMembership, HasReason):
     member: str
     because: str
+    is_change: bool = field(default=True, compare=False)  # of its configuration or release
 
     traits = (
         Trait.BLOCKED_BY_ALARM
@@ -181,6 +182,7 @@ class RestartMember(OfMember, KeepsMembership, HasReason):
 class StopMembers(OfMembers, HasReason):
     members: tuple[str, ...]
     because: str
+    is_change: bool = field(default=False, compare=False)  # they start with a new configuration
 
     traits = Trait.MAY_COST_QUORUM | Trait.PART_OF_ROTATION
     signs = False
@@ -386,3 +388,10 @@ Step = (
     | StopTimers
     | UserStep
 )
+
+
+def changes_running_member(step: Step) -> bool:
+    """Whether the step ends a member to give it a new configuration or release."""
+    if isinstance(step, RestartMember | StopMembers):
+        return step.is_change
+    return isinstance(step, MoveIntoService | MoveData)

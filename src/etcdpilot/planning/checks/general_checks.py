@@ -39,6 +39,7 @@ from etcdpilot.planning.checks.proof import (
     quorum_refusals,
     stopped_majority_refusals,
 )
+from etcdpilot.planning.checks.suspects import suspect_refusals
 from etcdpilot.planning.checks.systems import NEEDING, system_refusals
 from etcdpilot.planning.checks.versions import processor_refusals
 
@@ -59,6 +60,7 @@ CheckName = Literal[
     "clocks",
     "disk space",
     "systems",
+    "suspect change",
     "quorum",
 ]
 # The checks that a planner leaves out, each with the reason why its plan is safe without it.
@@ -97,6 +99,7 @@ CHECKS = (
     GeneralCheck("expiry", Trait.MEETS_PEERS_AGAIN, expiry_refusals),
     GeneralCheck("clocks", Trait.INSTALLS, late_clock_refusals),
     GeneralCheck("disk space", Trait.RESTARTS, full_disk_refusals),
+    GeneralCheck("suspect change", Trait.STARTS, suspect_refusals),
     GeneralCheck("quorum", EVERY_PLAN, quorum_refusals),
 )
 

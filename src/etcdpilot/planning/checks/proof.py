@@ -84,7 +84,7 @@ def out_of_reach(task: str, membership: Membership) -> Refusal:
 
 def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
     """Members that do not answer this machine may still answer their clients, unless they say that
-    they have no leader, or are shutting down."""
+    they have no leader, are shutting down, or are between two crashes."""
     voters, hosts = inputs.observed.membership.voters, inputs.observed.reachable
     leaderless = {
         name
@@ -98,6 +98,7 @@ def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) ->
         and hosts[name].runs
         and not hosts[name].is_stopping
         and name not in leaderless
+        and not (hosts[name].has_just_crashed and name in inputs.observed.membership.unusable)
     }
     for step in steps:
         if Trait.MAY_COST_QUORUM not in step.traits:

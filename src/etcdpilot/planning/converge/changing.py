@@ -250,7 +250,7 @@ def stop_outdated(
         if why := outdated_by(own, name, silent.get(name, ())):
             outdated.setdefault(why, []).append(name)
     for why, names in outdated.items():
-        yield StopMembers(tuple(names), because=why)
+        yield StopMembers(tuple(names), because=why, is_change=True)
 
 
 def outdated_by(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:

@@ -12,7 +12,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import AuthorityBundle, Files, FileSpec, ProvidedFile
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.member_steps import UpdateMember
 from etcdpilot.model.steps.steps import (
@@ -104,10 +104,13 @@ def rolling_steps(inputs: PlanningInput, changes: Files, reasons: dict[str, str]
 
     If the leader restarted earlier, it would hand over to a member that restarts later, and clients
     would wait for a new leader more than once. Files are written right before each restart. So if
-    one is wrong, members that crash meanwhile still have their old files.
+    one is wrong, members that crash meanwhile still have their old files. Members that may still
+    have a failed change go first, because the quorum cannot rest on them.
     """
     elsewhere, names = data_elsewhere(inputs.wanted, inputs.observed), sorted(inputs.wanted.names)
-    for name in leader_last(reasons, inputs):
+    rollout = inputs.recorded.rollout
+    unreliable = rollout.unreliable(inputs.wanted) if rollout else set()
+    for name in sorted(leader_last(reasons, inputs), key=lambda name: name not in unreliable):
         member, entry = inputs.wanted.member(name), inputs.entries.get(name)
         host = inputs.observed.reachable[name]
         installs = needs_binary(inputs.wanted, host) or is_as_found(inputs.wanted, host)
@@ -152,7 +155,13 @@ def restarts_alone(
         if pid and not is_as_found(inputs.wanted, host):  # it has the files for its service already
             yield MoveIntoService(name, pid, because=reasons[name])
         else:
-            yield RestartMember(name, because=reasons[name])
+            yield RestartMember(name, because=reasons[name], is_change=starts_changed(host))
+
+
+def starts_changed(host: HostObservation) -> bool:
+    """Whether a restart brings in settings that were written before. With static pods only their
+    manager knows that, so it is assumed."""
+    return host.node is not None or (host.pod is not None and host.pod.is_outdated)
 
 
 def reason_to_restart(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
@@ -195,6 +204,8 @@ def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, .
         bundle = newer_bundle(inputs, name)
     if bundle is not None:
         return "its trusted CAs have changed"
+    if awaits_restart(inputs, name):
+        return "its configuration was written after it started"
     return platform_of(inputs.wanted).outdated_service(inputs.wanted.member(name), host, changed)
 
 
@@ -217,13 +228,24 @@ def newer_bundle(inputs: PlanningInput, name: str) -> FileSpec | None:
     """A file of authorities that is newer than the process, after an interruption before the
     restart."""
     host = inputs.observed.reachable[name]
-    if not host.started:
-        return None
-    for file in filter(is_authority, inputs.files[name]):
-        there = host.file(file.path)
-        if there and host.started + SAME_MOMENT < there.modified <= host.machine.clock:
-            return file
-    return None
+    bundles = filter(is_authority, inputs.files[name])
+    return next((file for file in bundles if is_newer_than_process(file.path, host)), None)
+
+
+def awaits_restart(inputs: PlanningInput, name: str) -> bool:
+    """Whether a change was interrupted before its restart. A process does not show its unit."""
+    rollout, host = inputs.recorded.rollout, inputs.observed.reachable[name]
+    member = rollout.current(inputs.wanted).get(name) if rollout else None
+    if member is None or member.has_answered:
+        return False
+    return any(is_newer_than_process(file.path, host) for file in member.files)
+
+
+def is_newer_than_process(path: str, host: HostObservation) -> bool:
+    there = host.file(path)
+    if there is None or not host.started:
+        return False
+    return host.started + SAME_MOMENT < there.modified <= host.machine.clock
 
 
 def is_authority(file: FileSpec) -> bool:

@@ -1,0 +1,86 @@
+"""A change that the members get one after the other, as it is recorded between commands."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import field, replace
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.cluster import ClusterSpec
+
+CORRECT_OR_RETRY = Remedy(
+    "Take the change back in the cluster file, or correct it. If etcd has ended for another reason, "
+    "raise etcd.watch-after-change to try the change again. Then run:",
+    Command("apply"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class PreviousFile:
+    path: str
+    mode: int
+    owner: str
+    text: str = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ChangedMember:
+    """A member that gets the change, and what it had before, without certificates and keys."""
+
+    settings: str  # see `settings_digest`
+    files: tuple[PreviousFile, ...] = ()
+    binaries: str = ""  # their directory
+    release: Version | None = None
+    is_final: bool = False  # it cannot be rolled back
+    process: str = ""  # the one that has answered with the change
+    boot: str = ""  # of its machine at that time
+
+    @property
+    def has_answered(self) -> bool:
+        return bool(self.process)
+
+
+@dataclass(frozen=True, slots=True)
+class Rollout:
+    """With a `failure`, the `changed` members are those that are not rolled back yet."""
+
+    cluster_id: str
+    changed: dict[str, ChangedMember] = field(default_factory=dict)
+    watched: tuple[str, ...] = ()  # digests of the configurations that have passed the watch
+    failure: str = ""
+    suspects: dict[str, str] = field(default_factory=dict)  # settings with which members have ended
+
+    def is_suspect(self, wanted: ClusterSpec) -> bool:
+        """Whether the cluster file still has settings with which a member has ended."""
+        return any(each == settings_digest(wanted, name) for name, each in self.suspects.items())
+
+    def current(self, wanted: ClusterSpec) -> dict[str, ChangedMember]:
+        """Leave out the members whose settings were corrected in the cluster file since."""
+        return {
+            name: member
+            for name, member in self.changed.items()
+            if member.settings == settings_digest(wanted, name)
+        }
+
+    def unreliable(self, wanted: ClusterSpec) -> set[str]:
+        """Return the members that may still have an abandoned change, and end at any time."""
+        return {*self.suspects, *self.changed} - self.current(wanted).keys()
+
+
+def settings_digest(wanted: ClusterSpec, name: str) -> str:
+    """Digest what the cluster file says about how this member runs, and how long it is watched."""
+    if name not in wanted.names:
+        return ""
+    member = wanted.member(name)
+    pods = wanted.pods and replace(
+        wanted.pods, context="", kubeconfig="", tools_image="", resource=""
+    )
+    of_cluster = (wanted.version, wanted.source, wanted.tls, pods, wanted.watch_seconds)
+    urls = (member.listen_client_urls, member.listen_peer_urls)
+    return digest_of(of_cluster, urls, member.zone, member.paths, member.service, member.options)
+
+
+def digest_of(*values: object) -> str:
+    return hashlib.sha256(repr(values).encode()).hexdigest()[:32]

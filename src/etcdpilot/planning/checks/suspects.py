@@ -1,0 +1,19 @@
+"""Keeps a change with which etcd has ended away from the members that still work."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.state.rollout import CORRECT_OR_RETRY
+from etcdpilot.model.steps.steps import Step, changes_running_member
+
+
+def suspect_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """Refuse unless a rollback was interrupted: then the first step finishes it, and stops."""
+    rollout = inputs.recorded.rollout
+    if rollout is None or rollout.current(inputs.wanted):
+        return
+    if rollout.is_suspect(inputs.wanted) and any(map(changes_running_member, steps)):
+        what = "This change has failed before, so no working member gets it."
+        yield Refusal(what, rollout.failure, CORRECT_OR_RETRY, "I29")
