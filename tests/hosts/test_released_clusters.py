@@ -13,6 +13,7 @@ from tests.released.program import NO_HISTORY, RELEASES, unpack
 
 FLAGS = ("style: env-file}", "style: flags, env-file: /etc/default/etcd}")
 TLS = "tls:\n"
+WITH_BINARIES_IN_LIB = ("804df4f", "e9ccf877")
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -43,7 +44,7 @@ def test_a_cluster_of_a_release_needs_no_restart(three_hosts, tmp_path, release,
     site.apply()
     assert site.has_nothing_to_do() and site.healthy()
     assert [pid(host) for host in three_hosts.hosts] == processes
-    if variant == "as init writes it":
+    if variant == "as init writes it" and release in WITH_BINARIES_IN_LIB:
         moves_its_binaries_at_a_restart(site)
 
 

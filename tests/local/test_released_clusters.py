@@ -3,13 +3,25 @@
 from __future__ import annotations
 
 import re
+import signal
 from pathlib import Path
 
 import pytest
 
+from lab.crash_injection import WITH_CRASH
 from tests.local.commands import Folder
-from tests.released.program import ETCD, NO_ETCD, NO_HISTORY, RELEASES, Program, unpack
+from tests.released.program import (
+    ETCD,
+    NO_ETCD,
+    NO_HISTORY,
+    PROJECT,
+    RELEASES,
+    Program,
+    releases_with,
+    unpack,
+)
 from tests.released.session import Session, free_ports
+from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSession
 
 pytestmark = pytest.mark.local
 
@@ -83,3 +95,21 @@ def test_a_plan_of_a_release_for_a_change_is_refused_while_the_cluster_differs(f
     folder.run("apply", "plan.json", "--yes")
     assert len(folder.members().items() - before.items()) == 3
     folder.run("plan", "--exit-code")
+
+
+@pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
+@pytest.mark.parametrize("release", releases_with("team"))
+def test_a_restore_in_which_a_release_was_killed_is_finished(folder, tmp_path_factory, release):
+    tree = unpack(release, tmp_path_factory.mktemp("release")) or pytest.skip(NO_HISTORY)
+    released = TeamSession(Program(tree, folder), ETCD.directory, free_ports())
+    released.build()
+    released.run("kv del /app --prefix --yes")
+    restore = "restore --at latest --yes --yes-i-mean dev"
+    killed = (*WITH_CRASH, "after:5", "--state", "state", *restore.split())
+    released.program.python(*killed, code=-signal.SIGKILL)
+
+    today = TeamSession(Program(PROJECT, folder), ETCD.directory, released.ports)
+    today.run("apply --yes", code=3)
+    today.run(restore)
+    assert today.run(f"kv get {RECORDED_KEY} --raw").strip() == RECORDED_VALUE
+    today.run("plan --exit-code")

@@ -6,6 +6,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+import shutil
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -15,9 +16,10 @@ from cryptography import x509
 from etcdpilot.state.sealed_copy import open_copy
 from tests.local.commands import Folder
 from tests.released.facts import breaks, read_facts
-from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, RELEASES, Program
+from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, RELEASES, Program, releases_with
 from tests.released.record import PLACE, PORTS
 from tests.released.session import KEYS, Session, free_ports
+from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSession
 
 pytestmark = [pytest.mark.local, pytest.mark.skipif(ETCD is None, reason=NO_ETCD)]
 each_release = pytest.mark.parametrize("release", RELEASES)
@@ -25,6 +27,12 @@ each_release = pytest.mark.parametrize("release", RELEASES)
 
 def session_in(folder: Folder, ports=PORTS) -> Session:
     return Session(Program(PROJECT, folder), ETCD.directory, ports)
+
+
+def team_in(folder: Folder) -> TeamSession:
+    (folder.path / "team").mkdir(mode=0o700, exist_ok=True)
+    program = Program(PROJECT, Folder.at(folder.path / "team"))
+    return TeamSession(program, ETCD.directory, free_ports())
 
 
 def moved(text: str, session: Session) -> str:
@@ -59,9 +67,11 @@ def test_all_json_fields_and_routes_of_all_releases_still_exist(folder):
     session = session_in(folder, free_ports())
     for part in (session.plan, session.build, session.look, session.end):
         part()
-    found = {
-        each: breaks(read_facts(HERE / each / "output.txt"), session.facts) for each in RELEASES
-    }
+    team = team_in(folder)
+    team.build()
+    team.look()
+    today = session.facts | team.facts
+    found = {each: breaks(read_facts(HERE / each / "output.txt"), today) for each in RELEASES}
     assert found == {each: [] for each in RELEASES}
 
 
@@ -98,7 +108,7 @@ def test_a_state_export_of_a_release_is_imported_whole(folder, release):
         assert copy.read_bytes() == path.read_bytes()
 
 
-@pytest.mark.parametrize("release", [path.parts[-3] for path in HERE.glob("*/built/recovery.key")])
+@pytest.mark.parametrize("release", releases_with("built/recovery.key"))
 def test_a_sealed_copy_of_a_release_is_opened(release):
     built = HERE / release / "built"
     (copy,) = built.glob("backups/dev/*.state")
@@ -131,6 +141,25 @@ def test_a_first_plan_of_a_release_is_accepted_until_the_cluster_file_changes(fo
     file = folder.path / "cluster.yaml"
     file.write_text(file.read_text().replace("etcd:\n", "etcd:\n  options: {log-level: warn}\n"))
     assert "out of date" in folder.run(*words, code=4).err
+
+
+@pytest.mark.parametrize("release", releases_with("team"))
+def test_a_new_clone_reads_the_shared_state_and_the_segments_of_a_release(folder, release):
+    record = HERE / release / "team"
+    shutil.copytree(record, folder.path / "team")
+    for path in folder.path.rglob("*"):
+        path.chmod(0o700 if path.is_dir() else 0o600)
+    team = team_in(folder)
+    file = team.folder / "cluster.yaml"
+    file.write_text(moved(file.read_text(), session_in(folder)))
+
+    assert "rotate-ca" in team.run("state history")
+    assert "etcd-0" in team.run("journal")
+    team.run("backup verify")
+    wanted = KEYS | {RECORDED_KEY: RECORDED_VALUE}
+    assert {key: team.recorded(key) for key in wanted} == wanted
+    assert (team.folder / "state" / "ca.crt").read_text() == (record / "ca.crt").read_text()
+    assert json.loads(team.run("-o json pki status", code=None))["rotation"]["phase"] == "trusting"
 
 
 def test_no_recorded_certificate_expires_within_decades():

@@ -2,6 +2,9 @@
 
     inspection.py names             commands, keys of the cluster file, Python names
     inspection.py members FILE…     what is written on the first member of each cluster file
+    inspection.py history FOLDER    what it reads from the dashboard's history below this folder
+    inspection.py resource FILE     the objects that it makes for this EtcdCluster
+    inspection.py secret FOLDER     the Secret that it writes for this state directory
 
 It runs with the code of any release, so it imports nothing from the tests.
 """
@@ -24,6 +27,7 @@ import etcdpilot
 from etcdpilot.cli.main import main
 
 MOST_ARGUMENTS = 8  # stands for any number
+END_OF_TIME = 2**40
 
 
 def commands(command, path):
@@ -167,11 +171,25 @@ def names_in_json():
         yield title, present + [name for name, now in former.items() if now in present]
 
 
+def keys_of_resources():
+    if not importlib.util.find_spec("etcdpilot.kube"):
+        return
+    from etcdpilot.clusterfile.resource import ALLOWED
+
+    def walk(allowed, path):
+        yield f"resource {path}", list(allowed)
+        for name, inner in allowed.items():
+            if inner:
+                yield from walk(inner, f"{path}.{name}")
+
+    yield from walk(ALLOWED, "spec")
+
+
 def names():
     schema = json.loads(CliRunner().invoke(main, ["schema"]).stdout)
     found = {}
     parts = (commands(main, "etcdpilot"), keys(schema, "", schema), python_names(), names_in_json())
-    for part in parts:
+    for part in (*parts, keys_of_resources()):
         for subject, words in part:
             found.setdefault(subject, []).extend(words)
     return found
@@ -197,9 +215,43 @@ def first_member(path, adapted=lambda spec: spec):
     return [encode(file) for file in (*certificate_files(spec, member), *files)]
 
 
-def members(paths):
+def members(*paths):
     return {Path(path).name: first_member(path) for path in paths}
 
 
+def history(folder):
+    from etcdpilot.features.dashboard.history import StoredHistory
+
+    stored = StoredHistory(next(Path(folder).rglob("*.sqlite"), None))
+    readings = [each._asdict() for each in stored.readings(0, END_OF_TIME, width=5, now=0)]
+    events = [[each.at, each.kind, each.what] for each in stored.events(0, END_OF_TIME)]
+    return {"readings": readings, "events": events}
+
+
+def resource(path):
+    import yaml
+
+    from etcdpilot.clusterfile.load import load
+    from etcdpilot.clusterfile.resource import file_text
+    from etcdpilot.rendering import pods
+
+    document = yaml.safe_load(Path(path).read_text())
+    document["metadata"] |= {"uid": "1", "generation": 1}
+    name = of_model("resources").ResourceName("default", document["metadata"]["name"])
+    spec = load(file_text(document, name, "tools")).spec
+    first = spec.members[0]
+    return [pods.stateful_set(spec, first, dict(first.options)), *pods.services(spec)]
+
+
+def secret(folder):
+    from etcdpilot.state import secret_store
+
+    files = sorted(each for each in Path(folder).rglob("*") if each.is_file())
+    records = {str(each.relative_to(folder)): each.read_bytes() for each in files}
+    metadata = {"annotations": {secret_store.FORMAT: secret_store.VERSION}}
+    return {"metadata": metadata, **secret_store.secret_of(records)}
+
+
 if __name__ == "__main__":
-    print(json.dumps(names() if sys.argv[1] == "names" else members(sys.argv[2:])))
+    subjects = {each.__name__: each for each in (names, members, history, resource, secret)}
+    print(json.dumps(subjects[sys.argv[1]](*sys.argv[2:])))

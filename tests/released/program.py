@@ -30,6 +30,13 @@ START = (
 )
 
 
+def releases_with(part: str) -> list[str]:
+    """Return the releases whose record has this file or folder."""
+    releases = [each for each in RELEASES if (HERE / each / part).exists()]
+    assert releases, f"no record has {part}"
+    return releases
+
+
 def unpack(commit: str, target: Path) -> Path | None:
     """The source and the examples of a commit. None if git or the commit is missing."""
     command = ["git", "-c", f"safe.directory={PROJECT}", "archive", commit, "src", "examples"]

@@ -8,6 +8,12 @@ by themselves. Commit the folder. Its keys belong to a cluster that existed for 
     examples/       its example cluster files, and in members.json what it writes on members
     planned/        a directory after `plan --out`
     built/          the same after `apply`, with backups, exports and the cache
+
+If the release can share a state:
+
+    team/           a shared state with an open CA rotation, an encrypted backup, and segments
+    dashboard/      the dashboard's history, and in read.json what the release reads from it
+    kubernetes/     an EtcdCluster with its objects, and the state of built/ as a Secret
 """
 
 from __future__ import annotations
@@ -23,6 +29,7 @@ from tests.local.commands import Folder
 from tests.released.facts import write_facts
 from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, Program, unpack
 from tests.released.session import Session
+from tests.released.team_session import TeamSession
 
 # Encrypted files contain these paths too, so they are the same on every machine.
 PLACE = Path("/tmp/etcdpilot-released")
@@ -42,9 +49,42 @@ def record(tree: Path, target: Path) -> None:
     (target / "built" / "plan.json").unlink()
     session.look()
     session.end()
-    write_facts(target / "output.txt", session.facts)
+    (PLACE / "team").mkdir(mode=0o700)
+    folder = Folder.at(PLACE / "team", ETCDPILOT_ETCD=str(PLACE / "etcd"))
+    team = TeamSession(Program(tree, folder), PLACE / "etcd", PORTS)
+    if team.is_possible():
+        record_team(team, target)
+        record_kubernetes(program, target)
+    write_facts(target / "output.txt", session.facts | team.facts)
     write_facts(target / "names.txt", program.inspect("names"))
     record_examples(program, target / "examples")
+
+
+def record_team(team: TeamSession, target: Path) -> None:
+    team.build()
+    team.look()
+    team.begin_a_rotation()
+    for name in ("shared", "backups"):
+        shutil.copytree(team.folder / name, target / "team" / name, ignore=LEFT_OUT)
+    for name in ("cluster.yaml", "team.key"):
+        shutil.copy(team.folder / name, target / "team")
+    shutil.copy(team.folder / "state" / "ca.crt", target / "team")
+    (history,) = team.folder.rglob("*.sqlite")
+    write_json(target / "dashboard" / "read.json", team.history())
+    shutil.copy(history, target / "dashboard")
+
+
+def record_kubernetes(program: Program, target: Path) -> None:
+    folder = target / "kubernetes"
+    resource = program.tree / "examples" / "kubernetes" / "cluster.yaml"
+    write_json(folder / "objects.json", program.inspect("resource", str(resource)))
+    write_json(folder / "secret.json", program.inspect("secret", str(target / "built" / "state")))
+    shutil.copy(resource, folder)
+
+
+def write_json(path: Path, document: object) -> None:
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(json.dumps(document) + "\n")
 
 
 def record_examples(program: Program, target: Path) -> None:

@@ -70,6 +70,12 @@ kv del /app --prefix --yes
 kv import keys.jsonl
 """
 PAGES = "overview members plans timeline space certificates backups keys key?key=/app/a"
+UNSTEADY = (
+    r"^\.on\b",  # what a step waits for
+    r"^\.warnings\[",
+    r"\.(placeholders|details|unchecked)\[|\.status\.worst\b",  # only some findings have them
+    r"^(\.events)?\[]\.members\[|^\.prefixes\[|\.(memory|read|quota)=",  # not yet measured
+)
 
 
 def free_ports() -> list[int]:
@@ -81,7 +87,7 @@ def is_steady(subject: str, field: str) -> bool:
     """False for fields that depend on how fast the machine is, or on what is worth a warning."""
     if subject.startswith(("json top", "json check perf")):
         return bool(re.fullmatch(r"\.\w+|\.(members\[]|quorum)\.\w+", field))
-    return not re.match(r"\.on\b|\.warnings\[", field)  # `on`: what a step waits for
+    return not any(re.search(each, field) for each in UNSTEADY)
 
 
 class Session:

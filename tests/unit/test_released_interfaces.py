@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,18 +21,18 @@ from etcdpilot.releases import archives
 from etcdpilot.rendering import first_release
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import MACHINES
+from etcdpilot.state.records import GENERATION, MACHINES
 from etcdpilot.workflows.cluster_file import interpret
 from etcdpilot.workflows.machines import document_of, with_kept_timers
 from tests.released import inspection
 from tests.released.facts import breaks, fields_of, read_facts
-from tests.released.program import FIRST, HERE, RELEASES
+from tests.released.program import FIRST, HERE, RELEASES, releases_with
 from tests.states import writing
 from tests.unit.test_plan_warnings import GOOD, host
 
 
-def test_both_released_commits_are_recorded():
-    assert {FIRST, "e9ccf877"} <= set(RELEASES)
+def test_all_released_commits_are_recorded():
+    assert {FIRST, "e9ccf877", "da6460ba"} <= set(RELEASES)
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -76,6 +77,37 @@ def test_one_variable_gives_steps_their_former_names_in_json(monkeypatch):
     assert step_document(step)["step"] == "CreateAuthorities"
     monkeypatch.setenv("ETCDPILOT_FORMER_NAMES", "1")
     assert step_document(step)["step"] == "MakeAuthorities"
+
+
+# Stored data
+
+
+@pytest.mark.parametrize("release", releases_with("dashboard"))
+def test_the_dashboard_reads_the_whole_history_of_a_release(tmp_path, release):
+    folder = shutil.copytree(HERE / release / "dashboard", tmp_path / "history")
+    before = json.loads((folder / "read.json").read_text())
+    today = inspection.history(folder)
+    assert today["events"] == before["events"] != []
+    for old, new in zip(before["readings"], today["readings"], strict=True):
+        assert old.items() <= new.items()
+
+
+@pytest.mark.parametrize("release", releases_with("built/state/generation.json"))
+def test_the_generation_of_a_release_is_read_whole(tmp_path, release):
+    state = shutil.copytree(HERE / release / "built" / "state", tmp_path / "state")
+    state.chmod(0o700)
+    before = json.loads((state / GENERATION.name).read_text())
+    generation = StateFolder(state).read(GENERATION)
+    (state / GENERATION.name).unlink()
+    writing(StateFolder(state)).write(GENERATION, generation)
+    assert before.items() <= json.loads((state / GENERATION.name).read_text()).items()
+
+
+@pytest.mark.parametrize("release", releases_with("kubernetes"))
+def test_a_resource_of_a_release_gives_the_same_objects(release):
+    folder = HERE / release / "kubernetes"
+    today = json.loads(json.dumps(inspection.resource(folder / "cluster.yaml")))
+    assert today == json.loads((folder / "objects.json").read_text())
 
 
 # What is written on members

@@ -32,6 +32,7 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.named_object import NamedObject
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATIONS, SIZES, Identity
 from etcdpilot.state.secret_store import KIB, RecordSecret, key_of, name_of
+from tests.released.program import HERE, releases_with
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 PROD = Identity("prod", "token", "1a", (("etcd-0", "2b"),), formed=True)
@@ -142,6 +143,17 @@ def laptops(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Laptops:
     with locked(made.state("first"), "apply", NOW) as held:
         held.write(IDENTITY, PROD)
     return made
+
+
+@pytest.mark.parametrize("release", releases_with("kubernetes"))
+def test_the_secret_of_a_release_is_read_whole(laptops: Laptops, release: str):
+    secret = json.loads((HERE / release / "kubernetes" / "secret.json").read_text())
+    laptops.api.store(secret, name="prod-state", uid="1")
+    state = laptops.state("second")
+    records = HERE / release / "built" / "state"
+    for path in filter(Path.is_file, records.rglob("*")):
+        assert state.store.read(str(path.relative_to(records))) == path.read_bytes()
+    assert state.read(IDENTITY).formed
 
 
 @given(st.text(min_size=1).filter(str.isprintable))
