@@ -73,8 +73,8 @@ PAGES = "overview members plans timeline space certificates backups keys key?key
 UNSTEADY = (
     r"^\.on\b",  # what a step waits for
     r"^\.warnings\[",
-    r"\.(placeholders|details|unchecked)\[|\.status\.worst\b",  # only some findings have them
-    r"^(\.events)?\[]\.members\[|^\.prefixes\[|\.(memory|read|quota)=",  # not yet measured
+    r"\.(placeholders|details|unchecked)\[|\.status\.worst\.",  # only some findings have them
+    r"^(\.events)?\[]\.members\[|^\.prefixes\[|]\.(memory|read|quota)=",  # not yet measured
 )
 
 
