@@ -18,7 +18,8 @@ from etcdpilot.hosts.remote_machine import RemoteMachine
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.selection import TAKE_ENDPOINTS, Selection
-from etcdpilot.model.spec.managers import PLAIN, K0s, K3s, Kubeadm, Rke2, manager_shown_by
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2, manager_shown_by
+from etcdpilot.model.spec.managers import PLAIN, Kubeadm
 from etcdpilot.observing.installations import MENTIONS, find_etcds
 from etcdpilot.observing.own_machine import client_url, endpoints_of
 from etcdpilot.observing.routes import distinct_url, routes_to

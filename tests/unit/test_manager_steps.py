@@ -11,7 +11,8 @@ import pytest
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, K0s, K3s, Kubeadm, Rke2
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
+from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Kubeadm
 from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
 from etcdpilot.model.state.old_chart import KEEP_NAMES
 from etcdpilot.observing.installations import find_etcds

@@ -13,7 +13,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.spec.managers import MANIFESTS, K0s, K3s, Kubeadm, Manager, Rke2
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
+from etcdpilot.model.spec.managers import MANIFESTS, Kubeadm, Manager
 from etcdpilot.model.state.installed import POD_LOG, InstalledMember, LogSource, MachineAccess
 from etcdpilot.observing.rancher_flags import with_flags
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from etcdpilot.model.spec.managers import K3s
+from etcdpilot.model.spec.embedded_etcd import K3s
 
 # Only these values are printed. Any other may be a secret, also that of a future flag.
 PUBLIC = frozenset(

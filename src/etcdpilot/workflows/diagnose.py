@@ -23,7 +23,8 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import DesiredState, HostEvidence
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.spec.managers import Manager, manager_shown_by
+from etcdpilot.model.spec.embedded_etcd import manager_shown_by
+from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OperationKind

@@ -195,7 +195,7 @@ async def status_of_external_cluster(config: ClientConfig, name: str = "") -> St
 
 async def manager_shown_at(status: Status, connection: ClusterConnection) -> Manager | None:
     """By the command line of a member that answers. The advice depends on it."""
-    from etcdpilot.model.spec.managers import manager_shown_by
+    from etcdpilot.model.spec.embedded_etcd import manager_shown_by
     from etcdpilot.observing.members import ANSWER_SECONDS
     from etcdpilot.observing.metrics import read_arguments
     from etcdpilot.observing.pages import context_of, page, read_page
