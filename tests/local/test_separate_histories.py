@@ -1,5 +1,6 @@
 """Members of a cluster file have the same IDs and different writes."""
 
+import re
 import shutil
 import subprocess
 
@@ -7,6 +8,8 @@ import pytest
 
 from tests.extent import only_long
 from tests.local import changing
+from tests.local.raw_etcd import usual_binaries
+from tests.salvage.server import running
 
 pytestmark = pytest.mark.local
 
@@ -69,3 +72,53 @@ def test_the_majority_can_be_chosen(forked):
     cluster.run(*replace["argv"][1:], "--yes")
     cluster.run("status")
     assert "new" in cluster.run("kv", "get", "/other").out
+
+
+def restore_by_hand(member_folder, snapshot):
+    """With the name, the peers and the token that the member has, so that it keeps its IDs."""
+    wanted = r"--(?:name|initial-cluster|initial-cluster-token|initial-advertise-peer-urls)=[^\s']+"
+    flags = re.findall(wanted, (member_folder / "run").read_text())
+    etcd = usual_binaries()[0]
+    restored = member_folder / "restored"
+    tool = [etcd.etcdutl or etcd.etcdctl, "snapshot", "restore", snapshot, f"--data-dir={restored}"]
+    subprocess.run([*tool, *flags], check=True, capture_output=True)
+    shutil.rmtree(member_folder / "data/member")
+    (restored / "member").rename(member_folder / "data/member")
+
+
+def snapshot_with(keys, folder):
+    with running(usual_binaries()[0], folder) as (member, session):
+        for key in keys:
+            session.call("Put", key=key, value=b"1")
+        save = [member.binaries.etcdctl, "--endpoints", member.client_url, "snapshot", "save"]
+        subprocess.run([*save, folder / "saved.db"], check=True, capture_output=True)
+    return folder / "saved.db"
+
+
+@pytest.mark.parametrize(
+    ("of_two", "of_one", "later_writes"),
+    [([b"a", b"b"], [b"own"], 10), pytest.param([b"a"], [b"a", b"own"], 0, marks=only_long)],
+    ids=["behind, with later writes", "ahead"],
+)
+def test_a_member_restored_from_another_snapshot_is_not_replaced(
+    tmp_path, of_two, of_one, later_writes
+):
+    shared = snapshot_with(of_two, tmp_path / "two")
+    single = snapshot_with(of_one, tmp_path / "one")
+    cluster = changing.Cluster.at(tmp_path)
+    try:
+        cluster.begin_with(3, "--no-tls")
+        cluster.run("down", "--yes")
+        folders = sorted(cluster.state.glob("members/*"))
+        for folder, snapshot in zip(folders, (shared, shared, single), strict=True):
+            restore_by_hand(folder, snapshot)
+        cluster.run("up", code=None)
+        for number in range(later_writes):
+            cluster.run("kv", "put", f"/later/{number}", "1")
+        assert (
+            cluster.run("doctor", "-o", "json", code=1).document["findings"][0]["rule"] == "CLU-002"
+        )
+        replace = ("member", "replace", "etcd-2", "--allow-reduced-redundancy", "--yes")
+        assert "CLU-002" in repr(cluster.run(*replace, code=3))
+    finally:
+        cluster.close()

@@ -1,4 +1,4 @@
-"""Looks for the newest writes of each member in the members that have a quorum."""
+"""Looks for writes of each member in the members that have a quorum."""
 
 from __future__ import annotations
 
@@ -13,11 +13,14 @@ from etcdpilot.etcd.txn import SortBy
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.samples import SAMPLES, digested, have_diverged
 from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.etcd.answers import RangeResult
 from etcdpilot.model.reports.histories import DataCopy
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.members import DECIDING_SECONDS, read_a_key
 
 LARGEST_SORTED = 128 << 20  # etcd loads all values to sort them
+PAGE_KEYS = 10_000
+FIRST_KEY = TO_THE_END = b"\0"
 
 
 async def compared(copy: DataCopy, data: DataReport, serving: Mapping[str, CoreClient]) -> DataCopy:
@@ -26,6 +29,12 @@ async def compared(copy: DataCopy, data: DataReport, serving: Mapping[str, CoreC
     others = [name for name in serving if name != copy.name]
     answers = await asyncio.gather(*(has_writes(serving[name], data) for name in others))
     verdicts = dict(zip(others, answers, strict=True))
+    if copy.name in serving and data.revision:
+        for name in others:
+            if verdicts[name] is not False and await has_forked(
+                serving[copy.name], serving[name], data.revision
+            ):
+                verdicts[name] = False
     return replace(
         copy,
         keys=data.keys,
@@ -71,6 +80,53 @@ async def has_writes(member: CoreClient, data: DataReport) -> bool | None:
     if have_diverged(pairs):
         return False
     return True if pairs and pairs[0][1] == data.writes[0] else None
+
+
+async def has_forked(member: CoreClient, other: CoreClient, revision: int) -> bool:
+    """Tell whether `other` lacks older writes of `member`. Members that were restored from
+    different snapshots share one log, so their newest writes are equal."""
+    try:
+        writes = []
+        for each in await oldest_differences(member, other, revision):
+            write = await member.kv.get(each.key, revision=revision, timeout=DECIDING_SECONDS)
+            if write is not None:
+                writes.append(digested(write))
+        return have_diverged(await counterparts(other, writes))
+    except (Compacted, ClusterFailed):
+        return False
+
+
+async def oldest_differences(
+    member: CoreClient, other: CoreClient, revision: int
+) -> list[KeyValue]:
+    """Return a sample of the keys that `other` had not, or from another write, at this revision.
+
+    A large database is read to its end only if the first page or the number of keys differs.
+    """
+
+    async def page(client: CoreClient, start: bytes) -> RangeResult:
+        return await client.kv.range(
+            start,
+            range_end=TO_THE_END,
+            limit=PAGE_KEYS,
+            revision=revision,
+            keys_only=True,
+            timeout=DECIDING_SECONDS,
+        )
+
+    oldest: list[KeyValue] = []
+    start = FIRST_KEY
+    while True:
+        own = await page(member, start)
+        theirs = await page(other, start)
+        shared = {(each.key, each.mod_revision) for each in theirs.kvs}
+        last = min((each.kvs[-1].key for each in (own, theirs) if each.more), default=None)
+        in_both_pages = (each for each in own.kvs if last is None or each.key <= last)
+        oldest += (each for each in in_both_pages if (each.key, each.mod_revision) not in shared)
+        oldest = sorted(oldest, key=lambda each: each.mod_revision)[:SAMPLES]
+        if last is None or (not oldest and own.count == theirs.count):
+            return oldest
+        start = last + b"\0"
 
 
 async def counterparts(

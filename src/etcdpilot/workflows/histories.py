@@ -14,7 +14,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.reports.histories import DataCopy, histories_of
+from etcdpilot.model.reports.histories import DataCopy, histories_of, with_only_copies_apart
 from etcdpilot.model.reports.starts import DataReport, StartQuestion
 from etcdpilot.observing.evidence import look_at_members
 from etcdpilot.observing.routes import distinct_url
@@ -101,6 +101,8 @@ async def with_histories_checked(plan: Plan, context: ClusterContext) -> Plan:
     evidence = await evidence_for_plan(context, renamed)
     histories = histories_of(evidence.copies)
     affected = [each for each in evidence.copies if plain_name(each.name) in leaving]
+    if len(histories) == 1:
+        histories = with_only_copies_apart(histories[0], affected)
     if affected and len(histories) > 1:
         split = split_finding(histories, evidence)
         remedy = Remedy(
@@ -130,8 +132,9 @@ async def evidence_for_plan(context: ClusterContext, renamed: list[str]) -> Clus
     if not wanted.has_hosts:
         evidence = await with_installed_starts(evidence, None)
     elif wanted.abilities.has_shell:
-        answering = {each.name for each in evidence.members if each.answers}
-        drivers = [driver_of(wanted, x, context.hosts) for x in renamed if x not in answering]
+        answering = {plain_name(each.name) for each in evidence.members if each.answers}
+        silent = [name for name in renamed if plain_name(name) not in answering]
+        drivers = [driver_of(wanted, name, context.hosts) for name in silent]
         starts = await asyncio.gather(*(examine(x.run_script, x.start_question()) for x in drivers))
         evidence = replace(evidence, starts=tuple(starts), shown_manager=wanted.manager)
     return await with_copies(evidence, context.connection, context)

@@ -71,6 +71,14 @@ def histories_of(copies: Sequence[DataCopy]) -> list[History]:
     return [tuple(each) for each in groups]
 
 
+def with_only_copies_apart(history: History, leaving: Sequence[DataCopy]) -> list[History]:
+    """Split off the leaving members that have writes which all staying members lack."""
+    staying = tuple(each for each in history if each not in leaving)
+    serving = {each.name for each in staying if each.leader}
+    only_copies = tuple(each for each in leaving if serving and serving <= each.missing_in)
+    return [staying, only_copies] if only_copies else [history]
+
+
 def names_in(history: History) -> str:
     return listed(tuple(sorted(each.name for each in history)))
 
