@@ -226,6 +226,7 @@ async def _manifest_named(word: str, store: SnapshotStore, cluster: str) -> Mani
     stored.attribution.require_one(
         set(map(timeline_of, every)), map(timeline_of, complete), store.url
     )
+    stored.attribution.require_newest_timeline(complete, store.url)
     if not every:
         raise NoBackup(
             f"There is no backup of {cluster} in {store.url}.",

@@ -122,6 +122,26 @@ class Attribution:
     def selects_backup(self, manifest: Manifest) -> bool:
         return self.selects(timeline_of(manifest), manifest.taken_at)
 
+    def require_newest_timeline(self, manifests: Collection[Manifest], url: str) -> None:
+        """Refuse `latest` if the lineage was restored after this copy of the state was made."""
+        own = [each.taken_at for each in manifests if self.own.owns(each)]
+        if self.requested or not own:
+            return
+        name = next(iter(self.own.timelines))
+        newest = max(own)
+        unknown = {timeline_of(each) for each in manifests if each.lineage == name}
+        unknown -= self.own.timelines.keys()
+        parallel = {timeline_of(each) for each in manifests if each.taken_at < newest}
+        if unknown - parallel:
+            raise UnclearLineage(
+                f"{url} has newer backups, from a restore that this state does not know. Nothing was changed.",
+                why="The state may be an outdated copy.",
+                remedy=Remedy(
+                    f"Add --lineage {name} to use the newest, or name a backup:",
+                    Command("backup list"),
+                ),
+            )
+
     def require_one(self, selected: Collection[str], stored: Iterable[str], url: str) -> None:
         """Refuse to choose among these timelines if all are foreign, or of several clusters."""
         names = sorted({self.lineage_of(each) for each in selected or stored})

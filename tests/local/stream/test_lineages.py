@@ -91,3 +91,19 @@ def test_an_outdated_clone_saves_with_a_warning_and_deletes_nothing(cluster):
     cluster.edit("last: 1", "last: 50")
     assert "former keys" in warning
     assert before.items() < stored(cluster).items()
+
+
+def test_with_a_state_from_before_a_restore_latest_does_not_skip_newer_backups(cluster):
+    add_store(cluster)
+    lineage = cluster.run("backup", "save", "-o", "json").document["manifest"]["lineage"]
+    without_members = shutil.ignore_patterns("members")
+    copy = shutil.copytree(cluster.state, cluster.path / "copy", ignore=without_members)
+    restore = ("restore", "latest", "--yes-i-mean", "dev")
+    cluster.run(*restore)
+    cluster.run("kv", "put", "/a", "newest")
+    cluster.run("backup", "save")
+    lose(cluster)
+    shutil.copytree(copy, cluster.state, dirs_exist_ok=True)
+    assert lineage in cluster.run(*restore, code=3).err
+    cluster.run(*restore, "--lineage", lineage)
+    assert cluster.read() == "newest"

@@ -55,6 +55,7 @@ async def locate(chains: Chains, moment: PastMoment) -> Located:
     if moment.revision:
         located = at_revision(found, moment.revision)
     elif moment.time is None:
+        stored.attribution.require_newest_timeline(stored.manifests, chains.store.url)
         located = at_end(found)
     else:
         located = await at_time(chains, found, moment.time)
