@@ -103,3 +103,12 @@ def test_etcd_works_after_the_correction(kind, etcd, tmp_path):
     assert check(after, (release,)) == []
     assert is_healthy_with(before, etcd, tmp_path, client) == worked
     assert is_healthy_with(after, etcd, tmp_path, client), (tmp_path / "log").read_text()[-2000:]
+
+
+@pytest.mark.parametrize("wrapper", ["/usr/bin/sudo -u etcd", "/usr/bin/env -u ETCD_DATA_DIR", ""])
+def test_a_flag_stays_if_a_wrapper_may_keep_its_variable_from_etcd(folder, wrapper):
+    unit = folder.path / "etcd.service"
+    start = f"ExecStart={wrapper} /usr/bin/etcd --data-dir ${{ETCD_DATA_DIR}}"
+    unit.write_text(f"[Service]\nEnvironment=ETCD_DATA_DIR=/srv/etcd\n{start}\n")
+    folder.run("lint", "--fix", "--yes", unit.name, code=None)
+    assert ("--data-dir" in unit.read_text()) is bool(wrapper)

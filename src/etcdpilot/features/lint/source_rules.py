@@ -11,6 +11,7 @@ from etcdpilot.features.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.model.findings import Severity
 
 SECURITY = ("cert-file", "key-file", "client-cert-auth", "trusted-ca-file", "auto-tls")
+DROPS_VARIABLES = re.compile(r"(?<![\w.-])(?:sudo|env|unset|exec -c)(?![\w:.-])")
 
 
 def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
@@ -22,9 +23,11 @@ def set_twice(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
             is_passed_on = re.search(rf"\$[{{(]?{re.escape(setting.name)}\b", other.place.text)
             keep, going = ("variable", other) if is_passed_on else ("flag", setting)
             is_certain = setting.value is not None and setting.value == other.value
-            if is_passed_on:  # in a script, sudo may keep the variable from etcd
+            if is_passed_on:  # without the flag, etcd needs the variable itself
+                before = start.fragment.text[start.fragment.start : start.place.start]
+                gets_variable = start.is_service and not DROPS_VARIABLES.search(before)
                 is_whole_value = other.value_place.text.strip("\\\"'${}()") == setting.name
-                is_certain = start.is_service and (is_certain or is_whole_value)
+                is_certain = gets_variable and (is_certain or is_whole_value)
             yield LintFinding(
                 "LINT-003",
                 Severity.ERROR,
