@@ -122,7 +122,9 @@ def run(trial: Trial, source: Source, folder: Path) -> TrialResult:
     must = copy.is_wal_intact and (has_origin or copy.is_state_before_complete)
     if must:
         require_equal(served, truth, copy)
-        assert result.is_complete or (result.guessed and not has_origin), (
+        # A restore of 3.4 leaves the old member in the database, so rejected reads are guesses.
+        may_guess = not has_origin or len(result.members) > 1
+        assert result.is_complete or (result.guessed and may_guess), (
             "all is there, but it does not say so"
         )
     right = sum(essence(served.keys.get(key)) == essence(each) for key, each in keys.items())
