@@ -49,6 +49,9 @@ def test_only_one_member_gets_the_change_and_a_repetition_is_refused(begin, in_p
     set_lifetime(user, WITHIN_THE_WATCH)
     assert "was rolled back, and answers again" in expect(user, "apply", 6)
     assert "I29" in expect(user, "apply", 3)
+    with user.site.editing() as document:
+        document["etcd"]["watch-after-change"] = "0s"
+    assert "I29" in expect(user, "apply", 3)
     assert len(before.items() & processes(user).items()) == 2
     require_sound(user)
 

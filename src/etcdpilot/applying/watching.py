@@ -81,7 +81,8 @@ async def record_endings(context: StepContext) -> None:
         if is_in_cluster_file and not was_ended_from_outside(member, host):
             suspects[name] = member.settings
     if causes:
-        context.record(replace(context.rollout, failure="\n".join(causes), suspects=suspects))
+        failed = replace(context.rollout, failure="\n".join(causes), suspects=suspects)
+        context.record(replace(failed, watch_seconds=context.watch_seconds))
 
 
 async def cause_of_end(name: str, context: StepContext) -> str:
@@ -103,7 +104,9 @@ def configuration_of(name: str, context: StepContext) -> str:
     """Members with options of their own, or still with another release, need their own watch."""
     member = context.wanted.machine(name)
     release = context.releases.get(name, context.wanted.version)
-    return digest_of(release, member.options, replace(member.service, unit=""))
+    return digest_of(
+        release, member.options, replace(member.service, unit="", working_directory="")
+    )
 
 
 async def watch(names: tuple[str, ...], context: StepContext) -> AsyncIterator[str]:

@@ -51,9 +51,13 @@ class Rollout:
     watched: tuple[str, ...] = ()  # digests of the configurations that have passed the watch
     failure: str = ""
     suspects: dict[str, str] = field(default_factory=dict)  # settings with which members have ended
+    watch_seconds: float = 0.0  # at the failure
 
     def is_suspect(self, wanted: ClusterSpec) -> bool:
-        """Whether the cluster file still has settings with which a member has ended."""
+        """Whether the cluster file still has settings with which a member has ended. A longer watch
+        is the user's request to try them again."""
+        if (wanted.watch_seconds or 0) > self.watch_seconds:
+            return False
         return any(each == settings_digest(wanted, name) for name, each in self.suspects.items())
 
     def current(self, wanted: ClusterSpec) -> dict[str, ChangedMember]:
@@ -70,14 +74,14 @@ class Rollout:
 
 
 def settings_digest(wanted: ClusterSpec, name: str) -> str:
-    """Digest what the cluster file says about how this member runs, and how long it is watched."""
+    """Digest what the cluster file says about how this member runs."""
     if name not in wanted.names:
         return ""
     member = wanted.member(name)
     pods = wanted.pods and replace(
         wanted.pods, context="", kubeconfig="", tools_image="", resource=""
     )
-    of_cluster = (wanted.version, wanted.source, wanted.tls, pods, wanted.watch_seconds)
+    of_cluster = (wanted.version, wanted.source, wanted.tls, pods)
     urls = (member.listen_client_urls, member.listen_peer_urls)
     return digest_of(of_cluster, urls, member.zone, member.paths, member.service, member.options)
 
