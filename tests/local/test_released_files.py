@@ -63,6 +63,7 @@ def keys_of(session: Session) -> dict[str, str]:
     return {key: session.run(f"kv get {key} --raw").strip() for key in KEYS}
 
 
+@pytest.mark.timeout(600)  # about 80 commands
 def test_all_json_fields_and_routes_of_all_releases_still_exist(folder):
     session = session_in(folder, free_ports())
     for part in (session.plan, session.build, session.look, session.end):

@@ -34,6 +34,7 @@ SAMPLE: dict[str, Any] = {
         },
         "options": {"quota-backend-bytes": "8GiB", "metrics": "basic"},
         "timers": "default",
+        "watch-after-change": "30s",
     },
     "bootstrap": {"dns": {"domain": "example.com", "name": "prod"}},
     "hosts": {
