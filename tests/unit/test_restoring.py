@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.backups.interface import StoreFailed
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.cli.backup.drill import record_success
 from etcdpilot.diagnosing.returned import returned_members
 from etcdpilot.libs.key_value import KeyValue
@@ -520,7 +521,8 @@ async def test_a_drill_succeeds_although_the_store_can_only_be_read(
         raise StoreFailed("file:///mnt", "It cannot be written.", why="Read-only file system.")
 
     monkeypatch.setattr("etcdpilot.backups.catalogue.mark_proved", refuse)
-    store, chosen = SimpleNamespace(url="file:///mnt"), SimpleNamespace(state=tmp_path)
+    store = SimpleNamespace(url="file:///mnt", keyring=Keyring())
+    chosen = SimpleNamespace(state=tmp_path)
     finder: Any = SimpleNamespace(where=SimpleNamespace(store=store, chosen=chosen))
     await record_success(finder, "latest", MANIFEST.proved(TAKEN))
     assert "not recorded in file:///mnt: Read-only file system." in capsys.readouterr().err
