@@ -26,7 +26,7 @@ WITHOUT_HOSTS := --ignore tests/hosts --ignore tests/kubernetes
 test: $(STAMP)          ## test the most important things within 5 minutes; needs no root
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 -m quick $(WITHOUT_HOSTS)
 
-test-unit: $(STAMP)     ## test without etcd, within a minute
+test-unit: $(STAMP)     ## test without etcd, also the conventions
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 tests/unit tests/scenarios
 
 # Tests with real members often wait, so three files at a time keep two processors busy.

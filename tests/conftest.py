@@ -44,7 +44,24 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 
 HERE = Path(__file__).parent
 HOSTS = HERE / "hosts"
-WITHOUT_PROGRAMS = (HERE / "unit", HERE / "scenarios", HERE / "simulation")
+# Beginnings of the IDs of the tests that `make test` runs, beside those that are marked `quick`.
+QUICK_TESTS = (
+    "tests/unit/",
+    "tests/scenarios/",
+    "tests/simulation/test_fatal_changes.py",
+    "tests/simulation/test_random_sequences.py",
+)
+# These read the whole source, fuzz, or test the tests. `make test-all` runs them.
+SLOW_UNIT_TESTS = (
+    "tests/unit/test_architecture.py",
+    "tests/unit/test_benchmarks.py",
+    "tests/unit/test_changing.py::test_a_planner_with_a_deliberate_defect",
+    "tests/unit/test_conventions.py",
+    "tests/unit/test_fuzzing.py",
+    "tests/unit/test_platform_seam.py",
+    "tests/unit/test_suggested_commands.py",
+    "tests/unit/test_terms.py",
+)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -56,7 +73,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
-        if any(item.path.is_relative_to(folder) for folder in WITHOUT_PROGRAMS):
+        if item.nodeid.startswith(QUICK_TESTS) and not item.nodeid.startswith(SLOW_UNIT_TESTS):
             item.add_marker(pytest.mark.quick)
     if os.environ.get("ETCDPILOT_LAB") != "no":
         return
