@@ -53,9 +53,10 @@ def test_nothing_is_replaced_without_a_quorum(begin):
 
 
 def test_the_next_run_finishes_an_interrupted_replacement(begin):
-    """Runs that only look end before their sixth write."""
+    """The first two runs only look."""
     user = with_policy(begin, "replace")
     fault(user, "wipe", 1)
-    assert any(repair(user, 1, killed_at=6).code == KILLED for _ in range(4))
+    repair(user, 2)
+    assert repair(user, 1, killed_at=12).code == KILLED
     assert repair(user, 1).code == 0, user.transcript[-1]
     assert len(voters(user)) == len(user.world.processes) == 3
